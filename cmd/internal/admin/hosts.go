@@ -33,7 +33,11 @@ func checkHost(cfg *config.Config, listening net.Addr, next http.Handler) http.H
 		isUnknownHost := r.Host != "" && !names.Contain(r.Host)
 		needsKnownHost := r.URL.Path != "/healthz" && (addr.IP.IsLoopback() || r.URL.Path != "/readyz" && fromPage(r))
 		if isUnknownHost && needsKnownHost {
-			http.Error(w, fmt.Sprintf("unknown host name %q: use the node's address, or add the name to TIDEWIRE_HOSTS, which must also list all names that clients use", r.Host), http.StatusForbidden)
+			message := fmt.Sprintf("unknown host name %q: use the node's address, or add the name to TIDEWIRE_HOSTS, which must also list all names that clients use", r.Host)
+			if !cfg.Admin.Needed() {
+				message += ". Set TIDEWIRE_ADMIN_TOKEN first, or everybody who reaches the port by that name may read everything and change the cluster"
+			}
+			http.Error(w, message, http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

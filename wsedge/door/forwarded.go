@@ -1,0 +1,72 @@
+package door
+
+import (
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"github.com/tidewire/tidewire/wsedge/limits"
+)
+
+// clientHeaders are the headers in which proxies and tunnels list the addresses of their clients, except Forwarded.
+var clientHeaders = map[string]bool{
+	"x-forwarded-for": true, "x-original-forwarded-for": true, "x-vercel-forwarded-for": true, "forwarded-for": true,
+	"x-real-ip": true, "x-client-ip": true, "client-ip": true, "true-client-ip": true, "x-cluster-client-ip": true,
+	"cf-connecting-ip": true, "cf-connecting-ipv6": true, "fastly-client-ip": true, "fly-client-ip": true,
+	"x-envoy-external-address": true, "x-azure-clientip": true, "cloudfront-viewer-address": true,
+}
+
+// ForwardedFromElsewhere reports whether a proxy has forwarded a request without showing that its client is on this
+// machine. It is for a port on loopback. The proxy need not be trusted, because a false header can only get the request
+// refused. So every entry counts: a client can put a loopback address before the one that its proxy adds.
+func (d *Door) ForwardedFromElsewhere(r *http.Request) bool {
+	// A request that the door has already refused has no address, and keeps its own error.
+	if d.cfg.Limits.ProxyProtocol && r.RemoteAddr != "" && !isLoopbackClient(r.RemoteAddr) {
+		return true
+	}
+	var isForwarded, namesClient bool
+	for name, values := range r.Header {
+		var clients []string
+		switch name = strings.ReplaceAll(strings.ToLower(name), "_", "-"); {
+		case clientHeaders[name]:
+			clients = strings.Split(strings.Join(values, ","), ",")
+		case name == "forwarded":
+			clients = forwardedClients(strings.Join(values, ","))
+		case name == "via", strings.HasPrefix(name, "x-forwarded"):
+			isForwarded = true
+		}
+		for _, client := range clients {
+			if !isLoopbackClient(client) {
+				return true
+			}
+			namesClient = true
+		}
+	}
+	return isForwarded && !namesClient
+}
+
+// forwardedClients returns the clients in a header Forwarded (RFC 7239), with "" for each element that names none.
+func forwardedClients(header string) (clients []string) {
+	for element := range strings.SplitSeq(header, ",") {
+		before := len(clients)
+		for pair := range strings.SplitSeq(element, ";") {
+			if name, value, _ := strings.Cut(pair, "="); strings.EqualFold(strings.TrimSpace(name), "for") {
+				clients = append(clients, value)
+			}
+		}
+		if len(clients) == before {
+			clients = append(clients, "")
+		}
+	}
+	return clients
+}
+
+// isLoopbackClient reports whether a text is a loopback address, with or without a port, brackets and quotes.
+func isLoopbackClient(text string) bool {
+	text = strings.Trim(text, " \t\"")
+	addr, err := netip.ParseAddr(strings.Trim(text, "[]"))
+	if err != nil {
+		addr = limits.AddressIn(text)
+	}
+	return addr.Unmap().IsLoopback()
+}
