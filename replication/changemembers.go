@@ -248,6 +248,9 @@ func (c *change) noLeader(g int) error {
 
 // probe checks that the node answers, has the expected name, and has no data of another cluster.
 func (c *change) probe(ctx context.Context, member bool) error {
+	if c.n.protection.closed && c.node.ID == c.n.cfg.NodeID {
+		return nil // A closed port refuses this node too, which must still be able to change its own address.
+	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	id, h, err := func() (bridge.NodeID, hello, error) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 
 	"github.com/rs/zerolog"
 
@@ -101,6 +102,18 @@ func (e *env) chooseClusterListen(c *Config, p *problems) {
 // three ways to fix it.
 const unprotected = "the cluster port is unprotected, so it may only listen on loopback: set TIDEWIRE_CLUSTER_SECRET (the same on all nodes), " +
 	"or TIDEWIRE_CLUSTER_TLS_CA, _TLS_CERT and _TLS_KEY, or TIDEWIRE_CLUSTER_INSECURE=true on a network where everybody may do everything"
+
+// isClusterPortProtected reports whether other voters can authenticate.
+func (c *Config) isClusterPortProtected() bool {
+	return c.ClusterSecret.IsSet() || c.ClusterTLS.CA != ""
+}
+
+// IsClusterPortClosed reports whether the cluster port refuses everybody but edges. A node without peers needs no
+// more, and every program on its machine could otherwise bypass the login of the client port or the admin port there.
+func (c *Config) IsClusterPortClosed() bool {
+	hasPeers := slices.ContainsFunc(c.Peers, func(p replication.Peer) bool { return p.ID != c.NodeID })
+	return (c.hasLogin() || c.Admin.Needed()) && !hasPeers && !c.isClusterPortProtected() && !c.ClusterInsecure
+}
 
 // ClusterSecurity returns the configured protection, or nil if there is none.
 func (c Config) ClusterSecurity() (peertls.Security, error) {

@@ -31,12 +31,12 @@ func (c *Config) Exposures() []Exposure {
 	}
 	beyond := !replication.OnLoopback(c.Listen)
 	clients := "client port " + c.Listen
-	who := "everybody who reaches it"
+	who, others := "everybody who reaches it", ""
 	if !beyond {
-		who = "every program on this machine"
+		who, others = "every program on this machine", alsoForwarded
 	}
 	if c.TLS.ClientCA != "" {
-		who, beyond = "everybody with a certificate of TIDEWIRE_TLS_CLIENT_CA", false
+		who, others, beyond = "everybody with a certificate of TIDEWIRE_TLS_CLIENT_CA", "", false
 	}
 	switch {
 	case c.Auth == nil && c.Webhook == nil:
@@ -44,11 +44,11 @@ func (c *Config) Exposures() []Exposure {
 		if beyond {
 			remedy += "; TIDEWIRE_LISTEN=127.0.0.1:8080 keeps the port to this machine"
 		}
-		add(beyond, clients, who+" may "+rights(c.Topics.String(), c.PublishTopics.String()), remedy)
+		add(beyond, clients, who+" may "+rights(c.Topics.String(), c.PublishTopics.String())+others, remedy)
 	case c.Auth == nil:
-		add(false, clients, who+" may do what the service at TIDEWIRE_AUTH_WEBHOOK allows", "TIDEWIRE_AUTH=jwt requires a token too")
+		add(false, clients, who+" may do what the service at TIDEWIRE_AUTH_WEBHOOK allows"+others, "TIDEWIRE_AUTH=jwt requires a token too")
 	case !c.Anonymous.Empty():
-		add(false, clients, who+" may "+rights(c.Anonymous.Texts())+" without a token", "If this is not intended, unset TIDEWIRE_ANONYMOUS_SUB and TIDEWIRE_ANONYMOUS_PUB")
+		add(false, clients, who+" may "+rights(c.Anonymous.Texts())+" without a token"+others, "If this is not intended, unset TIDEWIRE_ANONYMOUS_SUB and TIDEWIRE_ANONYMOUS_PUB")
 	}
 	if c.Auth != nil {
 		all = append(all, tokenExposures(c.Auth, clients)...)
@@ -67,16 +67,11 @@ func (c *Config) Exposures() []Exposure {
 		add(false, clients, "any site that points a name of its own at this port may connect from its visitors' browsers (DNS rebinding)",
 			"With TIDEWIRE_HOSTS=live.example.com the port answers only to that name, addresses and localhost")
 	}
-	if c.ClusterInsecure && !replication.OnLoopback(c.ClusterListen) {
-		remedy := "Set TIDEWIRE_CLUSTER_SECRET, or TIDEWIRE_CLUSTER_TLS_CA, _TLS_CERT and _TLS_KEY, on all nodes"
-		if c.ClusterSecret.IsSet() || c.ClusterTLS.CA != "" {
-			remedy = "Remove TIDEWIRE_CLUSTER_INSECURE=true as soon as all nodes have the secret or certificates"
-		}
-		add(true, "cluster port "+c.ClusterListen, "EVERYBODY who reaches it can read and change everything", remedy)
-	}
+	all = append(all, c.clusterExposures()...)
 	switch admin := "admin port " + c.AdminListen; {
 	case !c.Admin.Needed():
-		add(false, admin, "every program on this machine may read everything and change the cluster's members", "TIDEWIRE_ADMIN_TOKEN requires a token")
+		add(false, admin, "every program on this machine may read everything, publish, revoke tokens and change the cluster's members"+alsoForwarded,
+			"TIDEWIRE_ADMIN_TOKEN requires a token")
 	case c.Admin.Token.IsSet() && c.Admin.TLSCert == "" && !replication.OnLoopback(c.AdminListen):
 		add(true, admin, "the admin token crosses the network unencrypted", "Set TIDEWIRE_ADMIN_TLS_CERT and TIDEWIRE_ADMIN_TLS_KEY")
 	}
@@ -92,6 +87,29 @@ func (c *Config) Exposures() []Exposure {
 		add(true, "schema registry at "+registry, "its password or token is sent unencrypted", "Set TIDEWIRE_SCHEMA_REGISTRY to the https address")
 	}
 	return all
+}
+
+// alsoForwarded completes what a port on loopback allows, because a forwarded connection comes from this machine too.
+const alsoForwarded = ", and so may everybody whom a proxy or tunnel forwards to it"
+
+// clusterExposures lists who may use the cluster port without authentication.
+func (c *Config) clusterExposures() []Exposure {
+	isProtected := c.isClusterPortProtected()
+	if c.Edge || c.IsClusterPortClosed() || isProtected && !c.ClusterInsecure {
+		return nil
+	}
+	e := Exposure{
+		Where:  "cluster port " + c.ClusterListen,
+		What:   "every program on this machine can read and change everything" + alsoForwarded,
+		Remedy: "Set TIDEWIRE_CLUSTER_SECRET, or TIDEWIRE_CLUSTER_TLS_CA, _TLS_CERT and _TLS_KEY, on all nodes",
+	}
+	if !replication.OnLoopback(c.ClusterListen) {
+		e.What, e.Warn = "EVERYBODY who reaches it can read and change everything", true
+	}
+	if isProtected {
+		e.Remedy = "Remove TIDEWIRE_CLUSTER_INSECURE=true as soon as all nodes have the secret or certificates"
+	}
+	return []Exposure{e}
 }
 
 func rights(sub, pub string) string {

@@ -2,8 +2,12 @@ package config
 
 import (
 	"bytes"
+	"fmt"
+	"maps"
 	"strings"
 	"testing"
+
+	"github.com/tidewire/tidewire/internal/testutil/certtest"
 )
 
 // A configuration that leaves something open is reported, with the setting that closes it. What is
@@ -24,6 +28,8 @@ func TestExposures(t *testing.T) {
 	}{
 		{"open to the network", []set{{"TIDEWIRE_KAFKA_PUBLISH_TOPICS": "chat"}}, []string{"everybody who reaches it may read prices and publish to chat|TIDEWIRE_AUTH=jwt"}, "admin port"},
 		{"on this machine alone", []set{{local: "127.0.0.1:8080"}}, nil, "every program on this machine may read prices"},
+		{"the admin port beside a login", []set{jwt, {local: "127.0.0.1:8080"}}, nil,
+			"publish, revoke tokens and change the cluster's members, and so may everybody whom a proxy or tunnel forwards"},
 		{"tokens without TLS", []set{jwt}, []string{"tokens cross the network unencrypted|TIDEWIRE_TLS_CERT"}, ""},
 		{"tokens behind a proxy", []set{jwt, {"TIDEWIRE_TRUSTED_PROXIES": "10.0.0.1"}}, nil, "admin port"},
 		{"some topics for all", []set{jwt, {local: "localhost:8080", "TIDEWIRE_ANONYMOUS_SUB": "/prices/*,/news", "TIDEWIRE_ANONYMOUS_PUB": "/in/a/*", "TIDEWIRE_KAFKA_TOPICS": "prices,news", "TIDEWIRE_KAFKA_PUBLISH_TOPICS": "in"}}, nil,
@@ -128,5 +134,48 @@ func TestNeverCompressed(t *testing.T) {
 		if !c.NeverCompressed("secrets") || c.NeverCompressed("prices") != tc.others {
 			t.Errorf("%s=%s: secrets %v, prices %v", tc.name, tc.value, c.NeverCompressed("secrets"), c.NeverCompressed("prices"))
 		}
+	}
+}
+
+// The cluster port is closed exactly if a node has a login and no use for the port, and check lists it whenever it
+// serves somebody without authentication.
+func TestWhoMayUseTheClusterPort(t *testing.T) {
+	type set = map[string]string
+	const closed, protected, local = "closed", "protected", "local"
+	const peers, insecure = "TIDEWIRE_CLUSTER_PEERS", "TIDEWIRE_CLUSTER_INSECURE"
+	cert, key := certtest.NewCA(t).Write(t, t.TempDir(), 1)
+	jwt := set{"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWT_SECRET": longSecret}
+	for name, tc := range map[string]struct {
+		login, more set
+		want        string
+	}{
+		"tokens":                {jwt, nil, closed},
+		"webhook":               {set{"TIDEWIRE_AUTH_WEBHOOK": "https://authz.example/ask"}, nil, closed},
+		"client certificates":   {set{"TIDEWIRE_TLS_CERT": cert, "TIDEWIRE_TLS_KEY": key, "TIDEWIRE_TLS_CLIENT_CA": cert}, nil, closed},
+		"admin token":           {set{"TIDEWIRE_ADMIN_TOKEN": strings.Repeat("a", 24)}, nil, closed},
+		"only itself as a peer": {jwt, set{peers: "n1=127.0.0.1:7070"}, closed},
+		"edges":                 {jwt, set{"TIDEWIRE_EDGE_SECRET": clusterSecret}, closed},
+		"no login":              {nil, nil, local},
+		"peers":                 {jwt, set{peers: "n1=127.0.0.1:7070,n2=127.0.0.1:7170"}, local},
+		"insecure":              {jwt, set{insecure: "true"}, local},
+		"insecure and a secret": {jwt, set{insecure: "true", "TIDEWIRE_CLUSTER_SECRET": clusterSecret}, local},
+		"a secret":              {jwt, set{"TIDEWIRE_CLUSTER_SECRET": clusterSecret}, protected},
+		"an edge":               {jwt, set{"TIDEWIRE_ROLE": "edge", "TIDEWIRE_EDGE_SECRET": clusterSecret, peers: "n2=127.0.0.1:7170"}, protected},
+	} {
+		t.Run(name, func(t *testing.T) {
+			all := set{"TIDEWIRE_NODE_ID": "n1", "TIDEWIRE_CLUSTER_LISTEN": "127.0.0.1:7070"}
+			maps.Copy(all, tc.login)
+			maps.Copy(all, tc.more)
+			setEnv(t, all)
+			c, err := FromEnv()
+			if err != nil {
+				t.Fatal(err)
+			}
+			open := fmt.Sprint(c.Exposures())
+			isListed := strings.Contains(open, "cluster port 127.0.0.1:7070: every program on this machine")
+			if c.IsClusterPortClosed() != (tc.want == closed) || isListed != (tc.want == local) {
+				t.Errorf("want %s, got closed: %v, and the exposures %s", tc.want, c.IsClusterPortClosed(), open)
+			}
+		})
 	}
 }

@@ -20,12 +20,18 @@ func (c *Config) HostNames() httpapi.Hosts {
 // ClientHosts returns the names that the client port answers to, or nil for any. Without a login, only this check keeps
 // other sites from reading the topics through a visitor's browser (DNS rebinding), so it then needs no setting.
 func (c *Config) ClientHosts() httpapi.Hosts {
-	hasLogin := c.Auth != nil || c.Webhook != nil || c.TLS.ClientCA != ""
-	if len(c.Hosts) == 0 && (hasLogin || c.IsOpen) {
+	if len(c.Hosts) == 0 && !c.IsLocalOnly() {
 		return nil
 	}
 	return c.HostNames()
 }
+
+// hasLogin reports whether something decides who may use the client port.
+func (c *Config) hasLogin() bool { return c.Auth != nil || c.Webhook != nil || c.TLS.ClientCA != "" }
+
+// IsLocalOnly reports whether the client port is for this machine alone, because it has no login and the operator has
+// not opened it with TIDEWIRE_AUTH=none.
+func (c *Config) IsLocalOnly() bool { return !c.hasLogin() && !c.IsOpen }
 
 // ReachableAt returns the address of a listener for people. If it listens on all interfaces, its host is the same on
 // every node, so the host by which the other nodes know this one takes its place, or else the machine's name.
