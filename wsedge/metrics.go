@@ -73,7 +73,7 @@ func (m *metrics) watch(srv *Server) {
 	tallies("tidewire_limited_total", "How often a client reached a limit, by limit.", "limit", srv.limits.Limited)
 	setup := maps.Clone(srv.api.Setup)
 	setup["proxy_protocol"] = &srv.door.ProxyMismatches
-	tallies("tidewire_setup_refusals_total", "Requests that were refused because of a setting of the node or a proxy, by reason: origin, host, upgrade, proxy_protocol.", "reason", setup)
+	tallies("tidewire_setup_refusals_total", "Requests that were refused because of a setting of the node or a proxy, by reason: origin, host, forwarded, upgrade, proxy_protocol.", "reason", setup)
 	gauge := func(name, help string, f func() int64) {
 		m.all = append(m.all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(f()) }))
 	}

@@ -53,6 +53,8 @@ type Config struct {
 	Heartbeat     time.Duration // TIDEWIRE_HEARTBEAT, default 25 s
 	MaxFrameBytes int64         // TIDEWIRE_MAX_FRAME_BYTES, default 1 MiB
 	Hosts         httpapi.Hosts // TIDEWIRE_HOSTS: names that the port answers to; default any
+	// IsLocalOnly refuses requests that a proxy forwards from other machines. It is for a port on loopback.
+	IsLocalOnly bool
 	// AllowedOrigins (TIDEWIRE_ALLOWED_ORIGINS) are hosts or origins, which may contain *. Default:
 	// the same host.
 	AllowedOrigins []string
@@ -223,7 +225,7 @@ func New(cfg Config) (*Server, error) {
 	srv.publisher = &publish.Publisher{Backend: cfg.Backend, Limits: srv.limits, Users: srv.users, Crew: srv.crew, Log: srv.log, Outcomes: srv.metrics.publishes}
 	srv.api = httpapi.New(httpapi.Config{
 		Sessions: srv, Records: srv.delivery, Publisher: srv.publisher, Guard: srv.guard, Cache: cfg.Cache, Catalogue: cfg.Catalogue, Limits: srv.limits, Crew: srv.crew, Audit: cfg.Audit, Log: srv.log,
-		Others: cfg.HTTP, Hosts: cfg.Hosts, AllowedOrigins: cfg.AllowedOrigins, Nodes: cfg.Nodes, TLS: cfg.TLS != nil, Centrifuge: cfg.Centrifuge, Traced: cfg.Tracer != nil,
+		Others: cfg.HTTP, Hosts: cfg.Hosts, IsLocalOnly: cfg.IsLocalOnly, AllowedOrigins: cfg.AllowedOrigins, Nodes: cfg.Nodes, TLS: cfg.TLS != nil, Centrifuge: cfg.Centrifuge, Traced: cfg.Tracer != nil,
 		MaxFrameBytes: cfg.MaxFrameBytes, ReadyTimeout: cfg.ReadyTimeout, Uncompressed: cfg.Uncompressed,
 		Errors: srv.metrics.errors, Requests: srv.metrics.requests, Refusals: srv.tracker,
 	})

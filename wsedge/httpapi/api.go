@@ -79,6 +79,7 @@ type Config struct {
 	Hosts          Hosts        // names that the port answers to; none: any
 	AllowedOrigins []string     // pages that may connect, see mayConnect
 	Nodes          []string     // other nodes for clients
+	IsLocalOnly    bool         // requests that a proxy forwards from other machines are refused
 	TLS            bool         // the port uses TLS
 	Centrifuge     bool         // PathCentrifuge is served
 	Traced         bool         // records continue the traces of their publishes
@@ -159,7 +160,7 @@ type API struct {
 
 // New makes an API. It starts no goroutines.
 func New(cfg Config) *API {
-	a := &API{Config: cfg, Setup: limits.NewTallies(setupOrigin, setupHost, setupUpgrade)}
+	a := &API{Config: cfg, Setup: limits.NewTallies(setupOrigin, setupHost, setupForwarded, setupUpgrade)}
 	if a.Others == nil {
 		a.Others = http.HandlerFunc(a.notFound)
 	}
@@ -180,6 +181,9 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == pathWS || r.URL.Path == PathCentrifuge && a.Centrifuge:
 		a.ServeWS(w, r)
+		return
+	case path == "" && a.refusesForwarded(r):
+		a.answerError(w, a.originError(r))
 		return
 	case path == "":
 		a.Others.ServeHTTP(w, r)

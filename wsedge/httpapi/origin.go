@@ -34,7 +34,7 @@ const (
 // Access-Control-Allow-Origin with which the browser lets the page read the answer. allow is empty
 // if the request comes from no page.
 func (a *API) crossOrigin(r *http.Request) (allow string, may access) {
-	if !a.hasHost(r) {
+	if a.refusesForwarded(r) || !a.hasHost(r) {
 		return "", refused
 	}
 	origin := r.Header.Get("Origin")
@@ -124,6 +124,25 @@ func isSpecific(pattern string) bool {
 func withCookies(r *http.Request) bool {
 	h := r.Header
 	return h.Get("Sec-Fetch-Mode") == "cors" && (h.Get("Cookie") != "" || h.Get("Sec-Fetch-Storage-Access") != "")
+}
+
+// forwardedRefusal is the message for a request for which refusesForwarded is true.
+const forwardedRefusal = "this node has no login, so a proxy may forward only clients that it names as local: " +
+	"require tokens with TIDEWIRE_AUTH=jwt, or open the topics to everybody who reaches the proxy with TIDEWIRE_AUTH=none"
+
+// refusesForwarded reports whether a request may come from another machine to a port that is not for those. The
+// console's live view comes through the admin port, which has its own login.
+func (a *API) refusesForwarded(r *http.Request) bool {
+	return a.IsLocalOnly && !isConsole(r) && a.Door.ForwardedFromElsewhere(r)
+}
+
+// loginAdvice completes the advice to allow a host name or an origin. A proxy that adds no header looks like a local
+// program, so these checks may be all that keeps its clients out.
+func (a *API) loginAdvice() string {
+	if !a.IsLocalOnly {
+		return ""
+	}
+	return ". This node has no login, so that can open its topics to everybody who uses that address: set TIDEWIRE_AUTH=jwt first"
 }
 
 // hasHost reports whether a request uses one of the node's names. A request of HTTP/1.0 may have no host, as HAProxy's

@@ -18,24 +18,29 @@ import (
 
 // Labels of tidewire_setup_refusals_total.
 const (
-	setupOrigin  = "origin"
-	setupHost    = "host"
-	setupUpgrade = "upgrade"
+	setupOrigin    = "origin"
+	setupHost      = "host"
+	setupForwarded = "forwarded"
+	setupUpgrade   = "upgrade"
 )
 
 // originError is the error for a page that may not connect.
 func (a *API) originError(r *http.Request) *protocol.Error {
+	if a.refusesForwarded(r) {
+		a.warnSetup(setupForwarded, r, "refused a request: "+forwardedRefusal)
+		return &protocol.Error{Code: protocol.CodeForbidden, Message: forwardedRefusal}
+	}
 	origin, host := shorten(r.Header.Get("Origin")), shorten(r.Host)
 	client, _ := a.Limits.ClientOf(r)
 	if !a.hasHost(r) {
 		outcome.Refused(a.trackerOf(r), client, refusals.Host, host)
-		a.warnSetup(setupHost, r, "refused a request for an unknown host name: if it is this node's name, add it to TIDEWIRE_HOSTS")
-		return &protocol.Error{Code: protocol.CodeForbidden, Message: "unknown host name " + strconv.Quote(host) + ": if it is this node's name, add it to TIDEWIRE_HOSTS"}
+		a.warnSetup(setupHost, r, "refused a request for an unknown host name: if it is this node's name, add it to TIDEWIRE_HOSTS"+a.loginAdvice())
+		return &protocol.Error{Code: protocol.CodeForbidden, Message: "unknown host name " + strconv.Quote(host) + ": if it is this node's name, add it to TIDEWIRE_HOSTS" + a.loginAdvice()}
 	}
 	outcome.Refused(a.trackerOf(r), client, refusals.Origin, origin)
 	if allow, _ := a.crossOrigin(r); allow == "*" {
-		a.warnSetup(setupOrigin, r, "refused a page that sends cookies: if it is yours, add its origin to TIDEWIRE_ALLOWED_ORIGINS. With *, browsers hide the answer from such pages")
-		return &protocol.Error{Code: protocol.CodeForbidden, Message: "pages of " + origin + " may only connect without cookies (credentials: 'omit'), unless their origin is in TIDEWIRE_ALLOWED_ORIGINS. With *, browsers hide the answer from pages that send cookies"}
+		a.warnSetup(setupOrigin, r, "refused a page that sends cookies: if it is yours, add its origin to TIDEWIRE_ALLOWED_ORIGINS. With *, browsers hide the answer from such pages"+a.loginAdvice())
+		return &protocol.Error{Code: protocol.CodeForbidden, Message: "pages of " + origin + " may only connect without cookies (credentials: 'omit'), unless their origin is in TIDEWIRE_ALLOWED_ORIGINS. With *, browsers hide the answer from pages that send cookies" + a.loginAdvice()}
 	}
 	if origin == "null" {
 		const remedy = "serve the page over HTTP, for example from http://localhost"
@@ -43,9 +48,9 @@ func (a *API) originError(r *http.Request) *protocol.Error {
 		return &protocol.Error{Code: protocol.CodeForbidden, Message: "pages of no origin (null: opened as a file, or in a sandbox) may not connect to " + host + ": " + remedy}
 	}
 	a.warnSetup(setupOrigin, r, "refused a page of another origin: if it is yours, add its origin to TIDEWIRE_ALLOWED_ORIGINS; "+
-		"if host differs from the browser's address bar, a proxy has replaced it (nginx: proxy_set_header Host $http_host, in place of any other Host)")
+		"if host differs from the browser's address bar, a proxy has replaced it (nginx: proxy_set_header Host $http_host, in place of any other Host)"+a.loginAdvice())
 	return &protocol.Error{Code: protocol.CodeForbidden, Message: "pages of " + origin + " may not connect to " + host + ": add their origin to TIDEWIRE_ALLOWED_ORIGINS; " +
-		"a proxy must pass on the Host that it received (nginx: proxy_set_header Host $http_host, in place of any other Host)"}
+		"a proxy must pass on the Host that it received (nginx: proxy_set_header Host $http_host, in place of any other Host)" + a.loginAdvice()}
 }
 
 // upgradeError is the error for a request to /ws that is not a WebSocket handshake.

@@ -35,6 +35,9 @@ func (c *Config) Exposures() []Exposure {
 	if !beyond {
 		who, others = "every program on this machine", alsoForwarded
 	}
+	if !beyond && c.IsLocalOnly() {
+		others += " without a header such as X-Forwarded-For"
+	}
 	if c.TLS.ClientCA != "" {
 		who, others, beyond = "everybody with a certificate of TIDEWIRE_TLS_CLIENT_CA", "", false
 	}

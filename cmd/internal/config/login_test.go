@@ -56,6 +56,9 @@ func TestNodeWithoutLoginStartsOnlyOnLoopback(t *testing.T) {
 					}
 					return
 				}
+				if want := tc.want == ownHosts && all["TIDEWIRE_AUTH"] == ""; c.IsLocalOnly() != want {
+					t.Errorf("want the port for this machine alone: %v", want)
+				}
 				hosts := c.ClientHosts()
 				if (hosts == nil) != (tc.want == anyHost) {
 					t.Fatalf("want %s, got the hosts %q", tc.want, hosts)

@@ -49,8 +49,57 @@ func TestNodeWithoutLoginChecksHost(t *testing.T) {
 	}
 }
 
+// Without a login, no route of a voter or an edge serves a proxy's client on another machine, even by a known name.
+func TestNodeWithoutLoginRefusesForwardedRequests(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*config.Config){
+		"no login": func(*config.Config) {}, "none": func(cfg *config.Config) { cfg.IsOpen = true }, "tokens": withLogin,
+	} {
+		simnet.Bubble(t, func(t *testing.T) {
+			k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+			topic := k.topic(t, 1, nil)
+			c := startCluster(t, k, 2, topic, func(cfg *config.Config) {
+				withEdges(cfg)
+				cfg.Groups, cfg.PublishTopics, cfg.Centrifuge, cfg.Hosts = 1, cfg.Topics, true, []string{"live.example.com"}
+				change(cfg)
+			})
+			c.addEdge("e1")
+			const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+			subject := "?subject=/" + topic + "/k"
+			for _, addr := range []string{c.addr(0), c.addr(2)} {
+				for _, request := range []string{
+					"GET /ws HTTP/1.1\r\n" + upgrade, "GET /connection/websocket HTTP/1.1\r\n" + upgrade, "GET /asyncapi.json HTTP/1.1\r\n",
+					"GET /sse" + subject + " HTTP/1.1\r\n", "GET /history" + subject + " HTTP/1.1\r\n", "GET /state" + subject + " HTTP/1.1\r\n",
+					"POST /publish" + subject + " HTTP/1.1\r\nContent-Length: 0\r\n", "GET /other HTTP/1.1\r\n", "GET /history" + subject + " HTTP/1.0\r\n",
+				} {
+					for _, host := range []string{"127.0.0.1:8080", "live.example.com"} {
+						for _, client := range []string{"203.0.113.7", "127.0.0.1"} {
+							got := refusalOf(t, addr, request+"Host: "+host+"\r\nX-Forwarded-For: "+client+"\r\n")
+							if want := name == "no login" && client != "127.0.0.1"; strings.Contains(got, "TIDEWIRE_AUTH=none") != want {
+								t.Errorf("%s: %q from %s for %s at %s: the refusal is %q", name, request, client, host, addr, got)
+							}
+						}
+					}
+				}
+			}
+			for _, header := range []string{"Host: stranger.example", "Host: localhost\r\nOrigin: https://stranger.example"} {
+				got := refusalOf(t, c.addr(0), "GET /state"+subject+" HTTP/1.1\r\n"+header+"\r\n")
+				if strings.Contains(got, "can open its topics to everybody") != (name == "no login") {
+					t.Errorf("%s: the advice for %q is %q", name, header, got)
+				}
+			}
+		})
+	}
+}
+
 // refusesHost sends the head of a request, and reports whether the answer is the refusal that names TIDEWIRE_HOSTS.
 func refusesHost(t *testing.T, addr, head string) bool {
+	t.Helper()
+	return strings.Contains(refusalOf(t, addr, head), "TIDEWIRE_HOSTS")
+}
+
+// refusalOf sends the head of a request, and returns the body of the answer if its status is 403.
+func refusalOf(t *testing.T, addr, head string) string {
 	t.Helper()
 	conn, err := simnet.DialContext(t.Context(), "tcp", addr)
 	if err != nil {
@@ -63,8 +112,8 @@ func refusesHost(t *testing.T, addr, head string) bool {
 		t.Fatal(err)
 	}
 	if res.StatusCode != http.StatusForbidden {
-		return false
+		return ""
 	}
 	body, _ := io.ReadAll(res.Body)
-	return strings.Contains(string(body), "TIDEWIRE_HOSTS")
+	return string(body)
 }

@@ -20,7 +20,7 @@ func TestLimitsAreInForce(t *testing.T) {
 	k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
 	topic := k.topic(t, 1, nil)
 	c := startCluster(t, k, 1, topic, func(cfg *config.Config) {
-		cfg.Groups = 1
+		cfg.Groups, cfg.IsOpen = 1, true
 		cfg.Limits.Connections, cfg.Limits.ConnectionsPerAddress, cfg.Limits.Subscriptions = 5, 3, 1
 		cfg.Limits.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.8/32")}
 	})

@@ -349,7 +349,7 @@ func (n *Node) buildEdge() error {
 	n.edge, err = wsedge.New(wsedge.Config{
 		Backend: n.traces.Backend(n.bridge), Cache: n.store, Encoder: n.encoder, Catalogue: (*catalogue)(n),
 		Node: string(cfg.NodeID), Nodes: cfg.ClientNodes,
-		TLS: clientTLS, Hosts: cfg.ClientHosts(), AllowedOrigins: cfg.AllowedOrigins, HTTP: cfg.HTTP,
+		TLS: clientTLS, Hosts: cfg.ClientHosts(), IsLocalOnly: cfg.IsLocalOnly(), AllowedOrigins: cfg.AllowedOrigins, HTTP: cfg.HTTP,
 		Heartbeat: cfg.Heartbeat, MaxFrameBytes: int64(cfg.MaxFrameBytes), Limits: cfg.Limits,
 		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge, NoFlowControl: cfg.NoFlowControl,
 		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Tables: tables, Decider: decider,
