@@ -6,6 +6,8 @@ package port
 // format. Clients can publish to such a topic only if it has Encode.
 type RecordFormat struct {
 	Name string // differs for formats that convert differently; nodes save and compare it
+	// KeyName is like Name for the keys alone. It is empty if the format of the values may change them.
+	KeyName string
 	// Revised reports whether Convert has had a record that release 01220a2f read in another way under
 	// the same Name. Nodes then do not trust that release's indexes, or the lists that it gave to clients.
 	// Nil: there are no such records. Any goroutine may call it.

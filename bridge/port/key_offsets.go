@@ -70,4 +70,13 @@ type KeyIndexStatus struct {
 	Oldest     int64 // This is the earliest timestamp of the records that it covers, or 0.
 	Backfilled int64 // The backfill has read so many bytes from Kafka.
 	Waiting    int   // So many ranges wait for the backfill, or are being read.
+	Shortfalls []KeyIndexShortfall
+}
+
+// A KeyIndexShortfall says that a full index keeps less of a topic or mapping than Kafka does.
+type KeyIndexShortfall struct {
+	Topic       string
+	Oldest      int64 // The index reaches back to about this timestamp.
+	Limit       int64 // The index may take so many bytes now.
+	NeededLimit int64 // About so many bytes would be enough for all topics.
 }

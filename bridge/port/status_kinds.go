@@ -17,6 +17,7 @@ const (
 	ProblemQuota       ProblemKind = "quota"       // Kafka throttles the node.
 	ProblemPermissions ProblemKind = "permissions" // A permission table is stale or unavailable.
 	ProblemMemory      ProblemKind = "memory"      // The indexes lack memory.
+	ProblemKeyIndex    ProblemKind = "key_index"   // The key index is full, and keeps less of the topic than Kafka does.
 	ProblemUnmapped    ProblemKind = "unmapped"    // Records appear in no list. The key is the reason.
 )
 

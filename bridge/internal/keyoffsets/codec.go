@@ -8,7 +8,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// entryBytes is the size of an entry on the disk: eight bytes of hash, and six of offset.
+// entryBytes is the size of an entry in the journal: eight bytes of hash, and six of offset.
 const entryBytes = 14
 
 var (
@@ -27,9 +27,25 @@ func entryAt(b []byte) Entry {
 	return Entry{order.Uint64(b), port.Offset(order.Uint32(b[8:])) | port.Offset(order.Uint16(b[12:]))<<32}
 }
 
-func appendSource(b []byte, tp port.TopicPartition) []byte {
-	b = append(binary.AppendUvarint(b, uint64(len(tp.Topic))), tp.Topic...)
-	return binary.AppendUvarint(b, uint64(tp.Partition))
+func appendNumbers(b []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+func appendKeyspace(b []byte, k keyspace) []byte {
+	b = append(appendNumbers(b, int64(len(k.Name))), k.Name...)
+	b = append(appendNumbers(b, int64(len(k.Source))), k.Source...)
+	return append(b, k.salt[:]...)
+}
+
+func appendSeriesID(b []byte, id seriesID) []byte {
+	return order.AppendUint64(appendNumbers(b, int64(id.partition)), id.epoch)
+}
+
+func appendRange(b []byte, r Range) []byte {
+	return appendNumbers(b, int64(r.From), int64(r.To-r.From))
 }
 
 // A reader takes values from bytes. After the first that is missing it returns zeros, and hasFailed is set.
@@ -48,18 +64,39 @@ func (r *reader) number() uint64 {
 	return n
 }
 
-// items reads a count, and returns the bytes of so many items of a size.
-func (r *reader) items(size int) []byte {
+// count reads the number of the items that follow, each of which has at least so many bytes.
+func (r *reader) count(size int) int {
 	count := r.number()
 	if count > uint64(len(r.rest)/size) {
 		r.rest, r.hasFailed = nil, true
-		return nil
+		return 0
 	}
-	b := r.rest[:int(count)*size]
-	r.rest = r.rest[len(b):]
+	return int(count)
+}
+
+func (r *reader) bytes(size int) []byte {
+	if size > len(r.rest) {
+		r.rest, r.hasFailed = nil, true
+		return make([]byte, size)
+	}
+	b := r.rest[:size]
+	r.rest = r.rest[size:]
 	return b
 }
 
-func (r *reader) source() port.TopicPartition {
-	return port.TopicPartition{Topic: string(r.items(1)), Partition: int32(r.number())}
+// items reads a count, and returns the bytes of so many items of a size.
+func (r *reader) items(size int) []byte { return r.bytes(r.count(size) * size) }
+
+func (r *reader) keyspace() keyspace {
+	return keyspace{Topic{string(r.items(1)), string(r.items(1))}, [16]byte(r.bytes(16))}
+}
+
+func (r *reader) seriesID() seriesID { return seriesID{int32(r.number()), order.Uint64(r.bytes(8))} }
+
+func (r *reader) offsets() Range {
+	from, length := r.number(), r.number()
+	if from >= offsetLimit || length == 0 || length >= offsetLimit {
+		r.rest, r.hasFailed = nil, true
+	}
+	return Range{port.Offset(from), port.Offset(from + length)}
 }

@@ -19,14 +19,13 @@ import (
 	"github.com/tidewire/tidewire/internal/testutil/race"
 )
 
-func partition(p int) port.TopicPartition {
-	return port.TopicPartition{Topic: "t", Partition: int32(p)}
-}
-
 // start runs an Index until stop is called, or the test ends.
 func start(t *testing.T, cfg Config) (x *Index, stop func()) {
 	if cfg.LogStart == nil {
 		cfg.LogStart = func(context.Context, port.TopicPartition) (port.Offset, error) { return 0, nil }
+	}
+	if cfg.Keys == nil {
+		cfg.Keys = func(Topic) string { return "" }
 	}
 	x = New(cfg)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -41,11 +40,16 @@ func start(t *testing.T, cfg Config) (x *Index, stop func()) {
 	return x, stop
 }
 
-func seriesOf(x *Index, p int) Series { return x.Series(partition(p), fmt.Append(nil, p)) }
+func seriesOf(x *Index, p int) Series { return x.Series(Topic{"t", "t"}, int32(p), nil) }
 
 // add covers a range of a partition, and waits until the index has done what it can without time passing.
 func add(x *Index, p int, r Range, keyAt func(port.Offset) []byte) {
 	s := seriesOf(x, p)
+	x.Add(s, batchOf(s, r, keyAt))
+	synctest.Wait()
+}
+
+func batchOf(s Series, r Range, keyAt func(port.Offset) []byte) Batch {
 	var entries []Entry
 	for o := r.From; o < r.To; o++ {
 		if key := keyAt(o); key == nil {
@@ -54,8 +58,7 @@ func add(x *Index, p int, r Range, keyAt func(port.Offset) []byte) {
 			entries = append(entries, s.Entry(key, o))
 		}
 	}
-	x.Add(s, r, entries, 0)
-	synctest.Wait()
+	return Batch{Range: r, Entries: entries}
 }
 
 func ownKey(o port.Offset) []byte { return fmt.Append(nil, o) }
@@ -69,9 +72,9 @@ func uncovered(t *testing.T, x *Index, p int, r Range) []Range {
 	return ranges
 }
 
-// Ranges are added in any order, also twice, while the index restarts and its files are damaged. A sparse answer must
-// be exactly the offsets of the subject and of unreadable keys, in a range that was added. Without damage, all that was
-// added must stay covered.
+// Ranges are added in any order, also twice, while the index merges, restarts and has its files damaged. A sparse
+// answer must be exactly the offsets of the subject and of unreadable keys, in a range that was added. Without damage,
+// all that was added must stay covered.
 func TestAnswersAgainstAModel(t *testing.T) {
 	for seed := range uint64(race.Less(60, 6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -93,7 +96,7 @@ func checkAgainstModel(t *testing.T, r *rand.Rand) {
 			}
 		}
 	}
-	cfg := Config{Dir: t.TempDir(), FileEntries: 600 + r.IntN(5000)}
+	cfg := Config{Dir: t.TempDir(), FileEntries: 100 + r.IntN([]int{300, 5000}[r.IntN(2)])}
 	x, stop := start(t, cfg)
 	mayDamage := r.IntN(2) == 0
 	for range 80 {
@@ -106,7 +109,10 @@ func checkAgainstModel(t *testing.T, r *rand.Rand) {
 		case step == 1 && mayDamage:
 			damage(t, r, cfg.Dir)
 		default:
-			add(x, p, Range{base + port.Offset(from), base + port.Offset(to)}, func(o port.Offset) []byte { return keys[p][o-base] })
+			s := seriesOf(x, p)
+			addBatch := []func(Series, Batch){x.Add, x.Backfill}[r.IntN(2)]
+			addBatch(s, batchOf(s, Range{base + port.Offset(from), base + port.Offset(to)}, func(o port.Offset) []byte { return keys[p][o-base] }))
+			synctest.Wait()
 			for o := from; o < to; o++ {
 				isAdded[p][o] = true
 			}
@@ -271,7 +277,7 @@ func TestFullDisk(t *testing.T) {
 		end := diskfull.Simulate(cfg.Dir)
 		add(x, 0, Range{0, 100}, ownKey)
 		time.Sleep(2 * journalDelay)
-		if x.HasRoom() {
+		if x.WouldKeep(seriesOf(x, 0), 100) {
 			t.Error("a full disk has room")
 		}
 		end()
@@ -284,34 +290,11 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// The oldest files go when the index is over its limit, and any file goes when Kafka has deleted all its records.
-func TestFilesAreDeleted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const each, limit = 1000, 10 * 1000 * entryBytes
-		var mu sync.Mutex
-		var logStarts [2]port.Offset
-		x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: limit, LogStart: func(_ context.Context, tp port.TopicPartition) (port.Offset, error) {
-			mu.Lock()
-			defer mu.Unlock()
-			return logStarts[tp.Partition], nil
-		}})
-		for from := port.Offset(0); from < 20*each; from += each / 2 {
-			add(x, 0, Range{from, from + each/2}, ownKey)
-			add(x, 1, Range{from, from + each/2}, ownKey)
-		}
-		all := Range{0, 20 * each}
-		if used, _ := x.Usage(); used > limit || x.HasRoom() || !slices.Equal(uncovered(t, x, 0, all), []Range{{0, 15500}}) {
-			t.Errorf("%d bytes; room: %v; uncovered: %v", used, x.HasRoom(), uncovered(t, x, 0, all))
-		}
-		mu.Lock()
-		logStarts = [2]port.Offset{all.To, 18_200}
-		mu.Unlock()
-		time.Sleep(cleanEvery + time.Second)
-		files, _ := filepath.Glob(filepath.Join(x.cfg.Dir, "*"+fileSuffix))
-		if got := uncovered(t, x, 1, all); len(files) != 4 || !slices.Equal(got, []Range{{0, 18_000}}) {
-			t.Errorf("%d files; uncovered: %v", len(files), got)
-		}
-	})
+func heapBytes() uint64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return stats.HeapAlloc
 }
 
 // With 2,000 partitions, twenty million records take no more memory than two million, except for their files'
@@ -328,11 +311,9 @@ func TestMemoryAndDescriptorsStayLevel(t *testing.T) {
 				}
 				next += batch
 			}
-			runtime.GC()
-			var stats runtime.MemStats
-			runtime.ReadMemStats(&stats)
+			time.Sleep(time.Minute)
 			open, _ := os.ReadDir("/proc/self/fd")
-			return stats.HeapAlloc, len(open)
+			return heapBytes(), len(open)
 		}
 		heap, descriptors := measure(2)
 		laterHeap, laterDescriptors := measure(race.Less(18, 2))
@@ -345,22 +326,41 @@ func TestMemoryAndDescriptorsStayLevel(t *testing.T) {
 	})
 }
 
-// Any bytes are either refused or can be searched, also if their checksums are right.
+// Any bytes are either refused or can be searched and merged, also if their checksums are right.
 func FuzzFiles(f *testing.F) {
-	m := newMemtable()
-	a := additions{source: partition(1), marker: 2, ranges: []Range{{3, 9}}, entries: []Entry{{7, 4}, {1 << 60, 8}}}
-	m.add(a, 5)
-	f.Add(encodeFile(m), uint16(4*entryBytes))
-	f.Add(appendChunk(nil, a, 5)[chunkHead:], uint16(0))
-	f.Fuzz(func(t *testing.T, b []byte, footerAt uint16) {
-		parseJournal(b).sorted()
-		parseJournal(append(order.AppendUint32(order.AppendUint32(nil, uint32(len(b))), checksum(b)), b...)).sorted()
-		content := slices.Clone(b[:max(0, len(b)-trailerBytes)])
-		foot := content[min(len(content), int(footerAt)):]
-		content = order.AppendUint32(order.AppendUint32(content, uint32(len(foot))), checksum(foot))
-		parsed, _, err := readFooter(bytes.NewReader(content), int64(len(content)))
-		if err == nil && parsed.entries*entryBytes > int64(len(content)) {
-			t.Errorf("a file of %d bytes has %d entries", len(content), parsed.entries)
+	dir := f.TempDir()
+	x := New(Config{Dir: dir, Keys: func(Topic) string { return "" }})
+	p := part{partKey: partKey{Series: seriesOf(x, 1)}, ranges: []Range{{3, 9}}, entries: []Entry{{7, 4}, {1 << 60, 8}}}
+	seed, err := x.writeFile([]*part{&p})
+	if err != nil {
+		f.Fatal(err)
+	}
+	content, _ := os.ReadFile(seed.path)
+	f.Add(content[seed.blocksEnd:len(content)-trailerBytes], content[blockHead:seed.blocksEnd])
+	f.Add(appendChunk(nil, p)[chunkHead:], []byte{})
+	f.Fuzz(func(t *testing.T, b, runs []byte) {
+		x := New(x.cfg)
+		parseJournal(b)
+		journaled := parseJournal(append(order.AppendUint32(order.AppendUint32(nil, uint32(len(b))), checksum(b)), b...))
+		if err := x.writeFiles(journaled); err != nil {
+			t.Fatal(err)
 		}
+		content := order.AppendUint16(order.AppendUint32(nil, blockChecksum(seed.blocks[0], runs)), uint16(len(runs)))
+		content = order.AppendUint32(order.AppendUint32(slices.Concat(content, runs, b), uint32(len(b))), checksum(b))
+		path := filepath.Join(dir, "fuzzed")
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		parsed, err := openFile(-1, path)
+		if err != nil {
+			return
+		}
+		for _, s := range parsed.spans {
+			found, _ := findIn(piece{s.Range, fileTable{parsed, s.partition, &x.blocks}}, hashRange{0, 1 << 62})
+			if slices.ContainsFunc(found.Offsets, func(o port.Offset) bool { return !s.contains(o) }) {
+				t.Errorf("%v is not within %v", found.Offsets, s.Range)
+			}
+		}
+		_, _ = x.merge(t.Context(), []*file{parsed, parsed})
 	})
 }

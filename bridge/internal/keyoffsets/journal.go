@@ -1,15 +1,13 @@
 package keyoffsets
 
 import (
-	"encoding/binary"
 	"os"
 	"slices"
 
-	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/diskfull"
 )
 
-// A journal brings a memtable back after a restart. Without it, each restart would leave a small file or a hole.
+// A journal brings a memtable back after a restart. Without it, each kill would leave a hole.
 type journal struct {
 	path string
 	size int64
@@ -18,17 +16,17 @@ type journal struct {
 }
 
 const (
-	journalFormat = 1
+	journalFormat = 2
 	chunkHead     = 8 // A chunk begins with the length and the checksum of its rest.
 )
 
-func (j *journal) write(changes []additions, oldest int64) error {
+func (j *journal) write(changes []part) error {
 	if j.hasFailed || len(changes) == 0 {
 		return nil
 	}
 	var b []byte
-	for _, a := range changes {
-		b = appendChunk(b, a, oldest)
+	for _, p := range changes {
+		b = appendChunk(b, p)
 	}
 	err := appendToFile(j.path, j.size, b)
 	j.size, j.hasFailed = j.size+int64(len(b)), err != nil
@@ -50,18 +48,19 @@ func appendToFile(path string, at int64, b []byte) error {
 	return err
 }
 
-func appendChunk(b []byte, a additions, oldest int64) []byte {
-	start := len(b)
-	b = append(b, make([]byte, chunkHead)...)
-	for _, n := range []uint64{journalFormat, a.marker, uint64(oldest)} {
-		b = binary.AppendUvarint(b, n)
+func appendChunk(b []byte, p part) []byte {
+	start, isBackfill := len(b), int64(0)
+	if p.isBackfill {
+		isBackfill = 1
 	}
-	b = binary.AppendUvarint(appendSource(b, a.source), uint64(len(a.ranges)))
-	for _, r := range a.ranges {
-		b = order.AppendUint64(order.AppendUint64(b, uint64(r.From)), uint64(r.To))
+	b = appendNumbers(append(b, make([]byte, chunkHead)...), journalFormat)
+	b = appendSeriesID(appendKeyspace(b, p.keyspace), p.seriesID)
+	b = appendNumbers(b, isBackfill, p.oldest, p.newest, int64(len(p.ranges)))
+	for _, r := range p.ranges {
+		b = appendRange(b, r)
 	}
-	b = binary.AppendUvarint(b, uint64(len(a.entries)))
-	for _, e := range a.entries {
+	b = appendNumbers(b, int64(len(p.entries)))
+	for _, e := range p.entries {
 		b = appendEntry(b, e)
 	}
 	order.PutUint32(b[start:], uint32(len(b)-start-chunkHead))
@@ -78,18 +77,18 @@ func parseJournal(b []byte) *memtable {
 		if checksum(chunk) != order.Uint32(b[4:]) || r.number() != journalFormat {
 			break
 		}
-		marker, oldest := r.number(), int64(r.number())
-		a := additions{marker: marker, source: r.source()}
-		for ends := range slices.Chunk(r.items(16), 16) {
-			a.ranges = append(a.ranges, Range{port.Offset(order.Uint64(ends)), port.Offset(order.Uint64(ends[8:]))})
+		p := part{partKey: partKey{Series{r.keyspace(), r.seriesID()}, r.number() == 1}}
+		p.oldest, p.newest = int64(r.number()), int64(r.number())
+		for range r.count(1) {
+			p.ranges = append(p.ranges, r.offsets())
 		}
 		for entry := range slices.Chunk(r.items(entryBytes), entryBytes) {
-			a.entries = append(a.entries, entryAt(entry))
+			p.entries = append(p.entries, entryAt(entry))
 		}
-		if r.hasFailed {
+		if r.hasFailed || len(p.ranges) == 0 {
 			break
 		}
-		m.add(a, oldest)
+		m.add(p)
 		b = b[chunkHead+len(chunk):]
 	}
 	return m

@@ -1,47 +1,49 @@
 package keyoffsets
 
 import (
-	"cmp"
 	"slices"
-
-	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // A memtable has the entries that are in no sorted file yet. Index.mu guards it.
 type memtable struct {
-	series  map[uint64]*additions // The key is Series.marker.
-	entries int                   // This counts the ends of ranges too.
-	oldest  int64                 // This is the earliest timestamp of its records, or 0 if it knows none.
+	parts   []*part // They are in the order of their first addition, so that a run can be reproduced.
+	byKey   map[partKey]*part
+	entries int // This counts the ends of ranges too.
 }
 
-// additions are what a memtable has of one series. A copy stays valid, because entries only grows and ranges is
-// replaced.
-type additions struct {
-	source  port.TopicPartition
-	marker  uint64
-	ranges  []Range
-	entries []Entry
+// A partKey keeps what the backfill adds apart from new records, because files are evicted by their records' age.
+type partKey struct {
+	Series
+	isBackfill bool
+}
+
+// A part is what a memtable has of one series. A copy stays valid, because entries only grows and ranges is replaced.
+type part struct {
+	partKey
+	ranges         []Range
+	entries        []Entry
+	oldest, newest int64 // These are timestamps of its records, or 0.
 
 	inJournal  int // So many entries are in the journal.
 	hasChanged bool
 }
 
-func newMemtable() *memtable { return &memtable{series: make(map[uint64]*additions)} }
+func newMemtable() *memtable { return &memtable{byKey: make(map[partKey]*part)} }
 
-// add takes over additions whose entries are complete for their ranges.
-func (m *memtable) add(more additions, oldest int64) {
-	a := m.series[more.marker]
-	if a == nil {
-		a = &additions{source: more.source, marker: more.marker}
-		m.series[more.marker] = a
+// add takes over a part whose entries are complete for its ranges.
+func (m *memtable) add(more part) {
+	p := m.byKey[more.partKey]
+	if p == nil {
+		p = &part{partKey: more.partKey}
+		m.parts, m.byKey[more.partKey] = append(m.parts, p), p
 	}
-	m.entries -= 2 * len(a.ranges)
+	m.entries -= 2 * len(p.ranges)
 	for _, r := range more.ranges {
-		a.ranges = withRange(a.ranges, r)
+		p.ranges = withRange(p.ranges, r)
 	}
-	a.entries, a.hasChanged = append(a.entries, more.entries...), true
-	m.entries += 2*len(a.ranges) + len(more.entries)
-	m.oldest = earlier(m.oldest, oldest)
+	p.entries, p.hasChanged = append(p.entries, more.entries...), true
+	p.oldest, p.newest = earlier(p.oldest, more.oldest), max(p.newest, more.newest)
+	m.entries += 2*len(p.ranges) + len(more.entries)
 }
 
 // earlier returns the earlier of two timestamps, of which 0 means none.
@@ -52,89 +54,49 @@ func earlier(a, b int64) int64 {
 	return min(a, b)
 }
 
-func (m *memtable) covers(marker uint64, r Range) bool {
-	a := m.series[marker]
-	return a != nil && slices.ContainsFunc(a.ranges, func(has Range) bool { return has.From <= r.From && r.To <= has.To })
+// partsOf returns the parts of a series. A nil memtable has none.
+func (m *memtable) partsOf(s Series) (parts []*part) {
+	for _, isBackfill := range [...]bool{false, true} {
+		if m != nil && m.byKey[partKey{s, isBackfill}] != nil {
+			parts = append(parts, m.byKey[partKey{s, isBackfill}])
+		}
+	}
+	return parts
 }
 
-// takeChanges returns what the journal lacks: each changed series with all its ranges and its new entries.
-func (m *memtable) takeChanges() (changes []additions) {
-	for _, a := range m.series {
-		if a.hasChanged {
-			changes = append(changes, additions{source: a.source, marker: a.marker, ranges: a.ranges, entries: a.entries[a.inJournal:]})
-			a.inJournal, a.hasChanged = len(a.entries), false
+// continues reports whether a range begins where the last one of its part ends.
+func (m *memtable) continues(key partKey, r Range) bool {
+	p := m.byKey[key]
+	return p != nil && p.ranges[len(p.ranges)-1].To == r.From
+}
+
+// takeChanges returns what the journal lacks: each changed part with all its ranges and its new entries.
+func (m *memtable) takeChanges() (changes []part) {
+	for _, p := range m.parts {
+		if p.hasChanged {
+			change := *p
+			change.entries = p.entries[p.inJournal:]
+			changes, p.inJournal, p.hasChanged = append(changes, change), len(p.entries), false
 		}
 	}
 	return changes
 }
 
-// sorted returns the entries of a file, and the end of what it covers of each partition in Kafka.
-func (m *memtable) sorted() (entries []Entry, ends map[port.TopicPartition]port.Offset) {
-	entries, ends = make([]Entry, 0, m.entries), make(map[port.TopicPartition]port.Offset)
-	for _, a := range m.series {
-		entries = append(entries, a.entries...)
-		for _, r := range a.ranges {
-			entries = append(entries, Entry{a.marker, r.From}, Entry{a.marker, r.To})
-			ends[a.source] = max(ends[a.source], r.To)
+// collect implements table.
+func (p *part) collect(hashes hashRange, c *collector) error {
+	add := func(e Entry) {
+		if e.hash-hashes.low <= hashes.high-hashes.low {
+			c.add(e.offset)
 		}
 	}
-	return sortEntries(entries), ends
-}
-
-// sortEntries returns a sorted copy. It first distributes the entries by the top bits of their hashes, because one
-// comparison sort of them all would take a core from live records for several times as long.
-func sortEntries(entries []Entry) []Entry {
-	const bits = 16
-	next := make([]int, 1<<bits+1)
-	for _, e := range entries {
-		next[e.hash>>(64-bits)+1]++
-	}
-	for i := range 1 << bits {
-		next[i+1] += next[i]
-	}
-	sorted := make([]Entry, len(entries))
-	for _, e := range entries {
-		bucket := e.hash >> (64 - bits)
-		sorted[next[bucket]] = e
-		next[bucket]++
-	}
-	start := 0
-	for _, end := range next {
-		slices.SortFunc(sorted[start:end], func(a, b Entry) int {
-			return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.offset, b.offset))
-		})
-		start = end
-	}
-	return sorted
-}
-
-// coverage implements table.
-func (a additions) coverage(uint64, []byte) ([]Range, error) { return a.ranges, nil }
-
-// find implements table.
-func (a additions) find(q hashQuery, _ []byte) (offsets []port.Offset, isDense bool, err error) {
-	for _, e := range a.entries {
-		if q.matches(e.hash) {
-			if offsets = append(offsets, e.offset); len(offsets) > denseEntries {
-				return nil, true, nil
-			}
+	if c.wantsLast { // Entries are mostly in the order of their offsets, so the collector's range shrinks early.
+		for _, e := range slices.Backward(p.entries) {
+			add(e)
 		}
+		return nil
 	}
-	return offsets, false, nil
-}
-
-// newest implements table.
-func (a additions) newest(hash uint64, within Range, _ []byte) (offsets []port.Offset, from port.Offset, err error) {
-	for _, e := range slices.Backward(a.entries) { // Only the backfill adds entries out of order.
-		if e.hash != hash || !within.contains(e.offset) {
-			continue
-		}
-		offsets = append(offsets, e.offset)
-		if len(offsets) == 2*denseEntries {
-			slices.Sort(offsets)
-			offsets = slices.Delete(offsets, 0, denseEntries)
-			within.From = offsets[0]
-		}
+	for _, e := range p.entries {
+		add(e)
 	}
-	return offsets, within.From, nil
+	return nil
 }

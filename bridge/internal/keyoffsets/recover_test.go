@@ -35,7 +35,7 @@ func TestWritingResumesAfterAFailure(t *testing.T) {
 			time.Sleep(2 * journalDelay)
 			end()
 			time.Sleep(2 * time.Minute)
-			if !x.HasRoom() {
+			if !x.WouldKeep(seriesOf(x, 0), 100) {
 				t.Errorf("after %s, the index still refuses backfills", fault)
 			}
 			stop()

@@ -2,23 +2,56 @@ package keyoffsets
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A Series is the offsets of one partition in Kafka for as long as they mean the same records under the same keys.
-type Series struct {
-	source port.TopicPartition
-	salt   [16]byte // The salt is part of each hash, so the entries of all series can share a file.
+// A Topic is a topic or a mapping.
+type Topic struct {
+	Name   string // Clients know it by this name.
+	Source string // This is the topic in Kafka.
 }
 
-// Series returns the series with an identity, which must differ whenever an offset could mean other keys.
-func (x *Index) Series(source port.TopicPartition, identity []byte) Series {
-	sum := sha256.Sum256(slices.Concat(x.secret, identity))
-	return Series{source, [16]byte(sum[:])}
+// A keyspace is a topic for as long as its records have the same keys.
+type keyspace struct {
+	Topic
+	salt [16]byte // The salt is part of each hash.
+}
+
+func (x *Index) keyspaceOf(t Topic) keyspace {
+	sum := sha256.Sum256(fmt.Appendf(slices.Clip(x.secret), "%q %q %s", t.Name, t.Source, x.cfg.Keys(t)))
+	return keyspace{t, [16]byte(sum[:])}
+}
+
+func (k keyspace) compare(other keyspace) int {
+	return cmp.Or(cmp.Compare(k.Name, other.Name), bytes.Compare(k.salt[:], other.salt[:]))
+}
+
+// A Series is the offsets of one partition in Kafka for as long as they mean the same records under the same keys.
+type Series struct {
+	keyspace
+	seriesID
+}
+
+// A seriesID tells the series of a keyspace apart.
+type seriesID struct {
+	partition int32
+	epoch     uint64
+}
+
+func (id seriesID) compare(other seriesID) int {
+	return cmp.Or(cmp.Compare(id.partition, other.partition), cmp.Compare(id.epoch, other.epoch))
+}
+
+// Series returns the series of a partition in an epoch, which must differ whenever an offset could mean another record.
+func (x *Index) Series(t Topic, partition int32, epoch []byte) Series {
+	sum := sha256.Sum256(epoch)
+	return Series{x.keyspaceOf(t), seriesID{partition, binary.LittleEndian.Uint64(sum[:])}}
 }
 
 // An Entry says that a key may have a record at an offset.
@@ -34,18 +67,17 @@ const (
 	twoSegmentBits   = 0xffffffffff << 24
 )
 
-// offsetLimit is the lowest offset that does not fit into the six bytes of an entry in a file.
+// offsetLimit is the lowest offset that does not fit into the six bytes of an entry in the journal.
 const offsetLimit = 1 << 48
+
+// anyKeyHash is the lowest hash, so a file's footer shows whether the file has such entries.
+const anyKeyHash = 0
 
 // Entry returns the entry of a key's record.
 func (s *Series) Entry(key []byte, offset port.Offset) Entry { return Entry{s.hashOfKey(key), offset} }
 
 // AnyKey returns the entry of a record that every reader must fetch, such as one whose key is unreadable.
-func (s *Series) AnyKey(offset port.Offset) Entry { return Entry{s.marker() + 1, offset} }
-
-// marker is the hash under which a file has the ends of the series' ranges. The next hash is that of AnyKey, so one
-// read finds both.
-func (s *Series) marker() uint64 { return binary.LittleEndian.Uint64(s.salt[:]) &^ 1 }
+func (s *Series) AnyKey(offset port.Offset) Entry { return Entry{anyKeyHash, offset} }
 
 func (s *Series) hashOfKey(key []byte) uint64 {
 	hash := s.sum(key)
@@ -65,19 +97,26 @@ func (s *Series) sum(text []byte) uint64 {
 	return binary.LittleEndian.Uint64(sum[:])
 }
 
-// hashesOf returns the lowest and the highest hash of a key, or of the keys with a prefix.
-func (s *Series) hashesOf(key []byte, isPrefix bool) (low, high uint64) {
+// A hashRange is the hashes from low to high, including both.
+type hashRange struct{ low, high uint64 }
+
+// hashesOf returns the hashes of a key, or of the keys with a prefix.
+func (s *Series) hashesOf(key []byte, isPrefix bool) hashRange {
 	hash, fixed := s.hashOfKey(key), ^uint64(0)
 	if isPrefix {
 		fixed = [...]uint64{0, firstSegmentBits, twoSegmentBits}[min(2, bytes.Count(key, []byte("/")))]
 	}
-	return hash & fixed, hash | ^fixed
+	return hashRange{hash & fixed, hash | ^fixed}
 }
 
 // A Range is the offsets from From up to, but without, To.
 type Range struct{ From, To port.Offset }
 
 func (r Range) contains(o port.Offset) bool { return r.From <= o && o < r.To }
+
+func (r Range) intersect(other Range) Range {
+	return Range{max(r.From, other.From), min(r.To, other.To)}
+}
 
 // withRange returns sorted ranges that do not touch each other, with one more. It does not change the given list.
 func withRange(ranges []Range, r Range) []Range {

@@ -2,111 +2,106 @@ package keyoffsets
 
 import (
 	"cmp"
-	"context"
-	"os"
-	"slices"
-	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/diskfull"
-	"github.com/tidewire/tidewire/internal/mono"
 )
 
 const (
 	defaultMaxBytes = 8 << 30
-	// cleanEvery is how often the index follows the free space and Kafka's retention.
-	cleanEvery = 5 * time.Minute
-	// logStartTimeout limits one question to Kafka.
-	logStartTimeout = 5 * time.Second
+	// A merge makes a file of at most this share of the limit, and needs room for it beside its parts.
+	mergeShare = 16
 )
 
-// room returns how many more bytes the files may take, which is negative if they take too many. A fixed limit still
-// leaves half of the free space to the Raft logs and the states.
-func (x *Index) room() int64 {
-	used, _ := x.Usage()
-	limit, share := cmp.Or(x.cfg.MaxBytes, defaultMaxBytes), int64(2)
-	if x.cfg.MaxBytes == 0 {
-		share = 10
+// limitOf returns how many bytes the directory may take of a disk on which it could have so many. A fixed limit still
+// leaves half of them to the Raft logs and the states.
+func limitOf(maxBytes, available int64) int64 {
+	if maxBytes == 0 {
+		return min(defaultMaxBytes, available/4)
 	}
+	return min(maxBytes, available/2)
+}
+
+func (x *Index) limit() int64 {
 	free, err := diskfull.FreeBytes(x.cfg.Dir)
-	if err == nil {
-		limit = min(limit, (used+free)/share)
+	if err != nil {
+		return cmp.Or(x.cfg.MaxBytes, defaultMaxBytes)
 	}
-	return limit - used
-}
-
-// HasRoom reports whether old records can be added without evicting others, and would be kept.
-func (x *Index) HasRoom() bool {
-	return !x.isFailing.Load() && x.room() > 2*int64(x.cfg.FileEntries)*entryBytes
-}
-
-// makeRoom deletes the oldest files until so many more bytes fit, or none is left.
-func (x *Index) makeRoom(bytes int64) {
-	for _, f := range x.currentFiles() {
-		if x.room() >= bytes {
-			return
-		}
-		x.delete(f)
-	}
-}
-
-func (x *Index) currentFiles() []*file {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.files
+	return limitOf(x.cfg.MaxBytes, x.fileBytes+x.journalBytes+free)
 }
 
-// delete removes a file, and reports whether the index still had it.
-func (x *Index) delete(f *file) bool {
+// thresholds returns how many bytes of files are the most, and how many make the index full. The rest of the limit is
+// for a merge, the journal and a flush. A full index is still full after an eviction, so that the backfill does not
+// bring back what was evicted.
+func (x *Index) thresholds(limit int64) (most, full int64) {
+	flushBytes := 16 * int64(x.cfg.FileEntries)
+	most = limit - limit/mergeShare - min(limit/4, x.maxJournalBytes()+flushBytes)
+	return most, most - max(most/8, flushBytes)
+}
+
+// evict deletes files until the rest fit, and decides which topics are limited.
+func (x *Index) evict() {
+	x.evicting.Lock()
+	defer x.evicting.Unlock()
+	most, full := x.thresholds(x.limit())
+	for f := x.nextToEvict(most); f != nil; f = x.nextToEvict(most) {
+		x.delete(f)
+	}
 	x.mu.Lock()
-	i := slices.Index(x.files, f)
-	if i >= 0 {
-		x.files, x.fileBytes = slices.Concat(x.files[:i], x.files[i+1:]), x.fileBytes-f.size
+	defer x.mu.Unlock()
+	var used, largest int64
+	for _, t := range x.topics {
+		if !t.isObsolete {
+			used, largest = used+t.bytes, max(largest, t.bytes)
+		}
 	}
-	x.mu.Unlock()
-	_ = os.Remove(f.path) // If it stays, the next start finds it again.
-	return i >= 0
-}
-
-// clean regularly deletes the files that are over the limit, and those whose records Kafka has all deleted.
-func (x *Index) clean(ctx context.Context) {
-	for x.makeRoom(0); mono.Sleep(ctx, cleanEvery) == nil; x.makeRoom(0) {
-		starts := make(map[port.TopicPartition]port.Offset)
-		for _, f := range x.currentFiles() {
-			if ctx.Err() == nil && x.isEmptied(ctx, f, starts) {
-				x.delete(f)
-			}
+	for _, t := range x.topics {
+		// Topics of about one size stay limited, because their backfills would otherwise evict each other without end.
+		isLarge := t.bytes == largest || t.floors != nil && 2*t.bytes >= largest
+		if t.isLimited = used > full && isLarge && !t.isObsolete; !t.isLimited {
+			t.floors = nil
 		}
 	}
 }
 
-// isEmptied reports whether Kafka has deleted all records that a file covers. starts has the answers so far.
-func (x *Index) isEmptied(ctx context.Context, f *file, starts map[port.TopicPartition]port.Offset) bool {
-	_, ends, err := openFile(f.path)
-	x.checkRead(f, err)
-	for tp, end := range ends { // A partition that is known to keep the file saves the questions about the others.
-		if start, isKnown := starts[tp]; isKnown && start < end {
-			return false
+// nextToEvict returns nil if the files fit into so many bytes. Else it returns the oldest file of an obsolete topic, or
+// of the topic that takes the most space.
+func (x *Index) nextToEvict(most int64) *file {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.fileBytes <= most {
+		return nil
+	}
+	var next *topic
+	for _, t := range x.topics {
+		if next == nil || t.isObsolete && !next.isObsolete ||
+			t.isObsolete == next.isObsolete && cmp.Or(cmp.Compare(t.bytes, next.bytes), t.compare(next.keyspace)) > 0 {
+			next = t
 		}
 	}
-	for tp, end := range ends {
-		if _, isKnown := starts[tp]; !isKnown {
-			starts[tp] = x.logStart(ctx, tp)
-		}
-		if starts[tp] < end {
-			return false
-		}
+	if !next.isObsolete {
+		x.markCut(next)
 	}
-	return err == nil
+	return next.files[0]
 }
 
-// logStart returns 0 if Kafka does not answer, which keeps all files of the partition.
-func (x *Index) logStart(ctx context.Context, tp port.TopicPartition) port.Offset {
-	ctx, cancel := context.WithTimeout(ctx, logStartTimeout)
-	defer cancel()
-	start, err := x.cfg.LogStart(ctx, tp)
-	if err != nil {
-		return 0
+// markCut notes that a topic loses entries to the limit. The caller holds mu.
+func (x *Index) markCut(t *topic) {
+	if t.floors == nil {
+		t.isLimited, t.floors = true, make(map[seriesID]port.Offset)
+		signal(x.cut)
 	}
-	return start
+}
+
+// IsWritable reports whether the last write to the disk has succeeded.
+func (x *Index) IsWritable() bool { return !x.isFailing.Load() }
+
+// WouldKeep reports whether the index would keep the records of a series just below an offset, as far as it knows.
+func (x *Index) WouldKeep(s Series, below port.Offset) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	t := x.topics[s.keyspace]
+	return x.IsWritable() && (t == nil || below > t.floors[s.seriesID])
 }

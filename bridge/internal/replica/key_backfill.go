@@ -53,14 +53,15 @@ const (
 )
 
 var (
-	errNoRoom      = errors.New("the index has no room: raise TIDEWIRE_KEY_INDEX_BYTES, or free the disk")
+	errUnwritable  = errors.New("the index cannot write its files: free the disk")
 	errNoRecords   = errors.New("no broker has sent the records within a minute")
 	errLacksSchema = errors.New("a schema of the records is not available")
 )
 
 func newBackfill(b *Replica) *backfill { return &backfill{b: b, wake: make(chan struct{}, 1)} }
 
-// request queues a job, or widens the waiting one of its series.
+// request widens the waiting job of a series, or queues one. A new job goes before those that have had a turn, because
+// a small topic is done after one.
 func (f *backfill) request(job backfillJob) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -68,7 +69,11 @@ func (f *backfill) request(job backfillJob) {
 	if i >= 0 {
 		f.waiting[i].From, f.waiting[i].To = min(f.waiting[i].From, job.From), max(f.waiting[i].To, job.To)
 	} else if len(f.waiting) < maxBackfillJobs {
-		f.waiting = append(f.waiting, job)
+		at := len(f.waiting)
+		for at > 1 && f.waiting[at-1].step > 0 {
+			at--
+		}
+		f.waiting = slices.Insert(f.waiting, at, job)
 	}
 	select {
 	case f.wake <- struct{}{}:
@@ -133,12 +138,12 @@ func (f *backfill) run(ctx context.Context) {
 // coverStep reads the newest records that the index lacks of a job's range, and returns the rest of the job.
 func (f *backfill) coverStep(ctx context.Context, job backfillJob) (left backfillJob, err error) {
 	uncovered, err := f.b.keyIndex.Uncovered(ctx, job.series, job.Range)
-	if len(uncovered) == 0 {
+	if len(uncovered) > 0 && !f.b.keyIndex.IsWritable() {
+		return job, errUnwritable
+	}
+	if len(uncovered) == 0 || !f.b.keyIndex.WouldKeep(job.series, uncovered[len(uncovered)-1].To) {
 		job.To = job.From
 		return job, err
-	}
-	if !f.b.keyIndex.HasRoom() {
-		return job, errNoRoom
 	}
 	if f.announced.Allow(time.Minute) {
 		_, waiting := f.status()
@@ -191,7 +196,7 @@ func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offs
 		if fetched.Unreadable != nil {
 			k.addAnyKey(p.Scale.Edge(covers.To - 1)) // A reader may start anywhere in the range, so its end is the gap.
 		}
-		k.finish()
+		p.keyIndex.Backfill(k.series, k.Batch)
 		// The backfill takes at most half of a core, and half of the rate that replays may have.
 		pause = time.Since(began)
 		if rate := f.b.cfg.ReplayBytes; rate > 0 {
@@ -209,8 +214,8 @@ func (f *backfill) yield(ctx context.Context, pause time.Duration) error {
 	for waited := time.Duration(0); err == nil && f.replays.Load() > 0 && waited < maxBackfillYield; waited += backfillYieldStep {
 		err = mono.Sleep(ctx, backfillYieldStep)
 	}
-	if err == nil && !f.b.keyIndex.HasRoom() {
-		return errNoRoom
+	if err == nil && !f.b.keyIndex.IsWritable() {
+		return errUnwritable
 	}
 	return err
 }

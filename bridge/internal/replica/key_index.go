@@ -1,9 +1,8 @@
 package replica
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"os"
 	"slices"
@@ -58,23 +57,11 @@ func (p *Partition) spanAt(l *ledger.Ledger, offset port.Offset) (span epochSpan
 	return span, isRead
 }
 
-// identity returns all that decides which keys the offsets of an epoch have. Nodes of the same settings agree on it.
-func (p *Partition) identity(id epochID) []byte {
-	d := p.decoder
-	b := fmt.Appendf(nil, "%d %q %d %v %t %t %q", port.CurrentRevision, p.TP.Topic, p.TP.Partition, id, d.KeysWithSchema, d.ValuesWithSchema, d.Name)
-	if p.mappedView != nil {
-		b = fmt.Appendf(b, " %q %v %v", p.From.Topic, p.mappedView.mapping.Fingerprint(), p.mappedView.mapping.Revision())
-	}
-	return b
-}
-
 // A keyBatch collects the entries of a range of records. A nil keyBatch collects nothing.
 type keyBatch struct {
-	p       *Partition
-	series  keyoffsets.Series
-	covers  keyoffsets.Range
-	entries []keyoffsets.Entry
-	oldest  int64
+	keyoffsets.Batch
+	p      *Partition
+	series keyoffsets.Series
 }
 
 // newKeyBatch returns the keyBatch for what the ledger has just read, from an offset on. The caller holds mu.
@@ -84,7 +71,7 @@ func (p *Partition) newKeyBatch(from port.Offset, records []port.Record, repeats
 		return nil
 	}
 	if id := (epochID{p.ledger.Topic(), p.ledger.Failover(), last.Epoch, p.Scale.Kafka(last.First)}); id != p.seriesID {
-		p.seriesID, p.series = id, p.keyIndex.Series(p.From, p.identity(id))
+		p.seriesID, p.series = id, p.seriesOf(id)
 	}
 	k := p.keyBatchOf(p.series, keyoffsets.Range{From: p.Scale.Kafka(from), To: p.Scale.Kafka(last.End)}, records)
 	if repeats > 0 { // A replay shows a duplicate once the ledger has forgotten it, and compaction may have kept only that.
@@ -102,9 +89,9 @@ func (p *Partition) newKeyBatch(from port.Offset, records []port.Record, repeats
 }
 
 func (p *Partition) keyBatchOf(s keyoffsets.Series, covers keyoffsets.Range, records []port.Record) *keyBatch {
-	k := &keyBatch{p: p, series: s, covers: covers, entries: make([]keyoffsets.Entry, 0, len(records))}
+	k := &keyBatch{p: p, series: s, Batch: keyoffsets.Batch{Range: covers, Entries: make([]keyoffsets.Entry, 0, len(records))}}
 	if len(records) > 0 && records[0].Timestamp >= minTimestamp {
-		k.oldest = records[0].Timestamp
+		k.Oldest, k.Newest = records[0].Timestamp, max(records[0].Timestamp, records[len(records)-1].Timestamp)
 	}
 	return k
 }
@@ -115,7 +102,11 @@ func (k *keyBatch) add(records []port.Record) {
 		return
 	}
 	for i := range records {
-		k.entries = append(k.entries, k.series.Entry(records[i].Key, k.p.Scale.Kafka(records[i].Offset)))
+		offset := k.p.Scale.Kafka(records[i].Offset)
+		k.Entries = append(k.Entries, k.series.Entry(records[i].Key, offset))
+		if key := afterSchemaID(records[i].Key); key != nil { // A coordinator may have taken the id from a header.
+			k.Entries = append(k.Entries, k.series.Entry(key, offset))
+		}
 	}
 }
 
@@ -137,13 +128,13 @@ func (k *keyBatch) addRekeyed(to Rekeyed) {
 }
 
 func (k *keyBatch) addAnyKey(offset port.Offset) {
-	k.entries = append(k.entries, k.series.AnyKey(k.p.Scale.Kafka(offset)))
+	k.Entries = append(k.Entries, k.series.AnyKey(k.p.Scale.Kafka(offset)))
 }
 
 // finish gives the index the range, which must have all its entries.
 func (k *keyBatch) finish() {
 	if k != nil {
-		k.p.keyIndex.Add(k.series, k.covers, k.entries, k.oldest)
+		k.p.keyIndex.Add(k.series, k.Batch)
 	}
 }
 
@@ -238,7 +229,7 @@ func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (foun
 		return port.KeyOffsets{To: q.To}, nil
 	}
 	// A voter that has just restarted is behind its edges, and will cover the range when it has caught up.
-	later := port.KeyOffsets{To: q.To, IsBackfilling: b.keyIndex.HasRoom()}
+	later := port.KeyOffsets{To: q.To, IsBackfilling: b.keyIndex.IsWritable()}
 	if p == nil {
 		return later, nil
 	}
@@ -250,17 +241,17 @@ func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (foun
 	if !isRead || within.From >= within.To || lacksEnd {
 		return later, nil
 	}
-	if !bytes.Equal(q.Identity, p.identity(span.epochID)) {
+	if !p.hasIdentity(q.Identity, span.epochID) {
 		return port.KeyOffsets{To: q.To}, nil
 	}
-	series := b.keyIndex.Series(p.From, q.Identity)
+	series := p.seriesOf(span.epochID)
 	if q.Newest > 0 {
 		found, err = b.keyIndex.FindNewest(ctx, series, q.Key, within, min(q.Newest, port.MaxNewest))
 	} else {
 		found, err = b.keyIndex.Find(ctx, series, q.Key, q.IsPrefix, within)
 	}
 	if err == nil && found.Coverage == port.NotCovered {
-		found.IsBackfilling = b.keyIndex.HasRoom()
+		found.IsBackfilling = b.keyIndex.WouldKeep(series, cmp.Or(found.To, within.To))
 		b.backfill.request(backfillJob{p: p, id: span.epochID, series: series, Range: within})
 	}
 	return found, err
@@ -269,7 +260,7 @@ func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (foun
 // KeyIndexStatus describes this node's index.
 func (b *Replica) KeyIndexStatus() (s port.KeyIndexStatus) {
 	if b.keyIndex != nil {
-		s.Bytes, s.Oldest = b.keyIndex.Usage()
+		s = b.keyIndex.Status()
 		s.Backfilled, s.Waiting = b.backfill.status()
 	}
 	return s
@@ -282,6 +273,7 @@ func (b *Replica) newKeyIndex() {
 	b.backfill = newBackfill(b)
 	b.keyIndex = keyoffsets.New(keyoffsets.Config{
 		Dir: b.cfg.KeyIndexDir, MaxBytes: b.cfg.KeyIndexBytes, FileEntries: b.cfg.KeyIndexFileEntries, Log: b.log,
+		Keys: b.keySettings,
 		LogStart: func(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
 			if listed := b.ListedTopics(); len(listed) > 0 && tp.Partition >= listed[tp.Topic].Partitions {
 				return math.MaxInt64, nil // Kafka has no such partition any more, or this node no longer serves it.

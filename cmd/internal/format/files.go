@@ -52,6 +52,9 @@ func (t *Topic) UseFiles(files Files) {
 	if files.Key != nil {
 		files.Key = files.Key.ForKeys()
 	}
+	if files.Key != nil && t.KeyName != "" {
+		t.KeyName += fmt.Sprintf(" %s %t", files.Key.Digest, files.HidesFields)
+	}
 	t.files = files
 	for _, typ := range []*schemafiles.Type{files.Key, files.Value} {
 		if typ != nil {

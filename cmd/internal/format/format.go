@@ -90,6 +90,9 @@ func New(key, value string, registry bool) *Topic {
 		Name: key + "=" + value, Convert: t.convert, HasWindow: t.window > 0, Revision: t.met.Load,
 		Key: decoding(key, t.key == Connect || t.key == "schema"), Value: decoding(value, IsTable(value)),
 	}
+	if !IsTable(value) {
+		t.KeyName = key
+	}
 	if IsTable(value) || key == Connect || t.window > 0 {
 		t.Revised = t.revised.Load
 	}

@@ -167,6 +167,8 @@ func describe(s symptom) Problem {
 			return Problem{Level: Degraded, Stage: Nodes, Title: "Indexes do not fit into memory"}
 		}
 		return Problem{Level: Notice, Stage: Nodes, Title: "The memory for indexes is nearly full"}
+	case port.ProblemKeyIndex:
+		return Problem{Level: Notice, Stage: Nodes, Title: "The key index keeps less of " + s.Topic + " than Kafka does"}
 	case port.ProblemUnmapped:
 		return Problem{Level: Notice, Stage: Nodes, Title: "Lists of " + s.Topic + " lack records"}
 	case notReady:

@@ -103,7 +103,8 @@ func (w *Watcher) Run(ctx context.Context) {
 				w.Log.Warn().Str("topic", u.Topic).Str("reason", u.Reason).Int32("partition", u.Partition).Int64("offset", int64(u.Offset)).Msg(u.Message)
 			}
 		}
-		others := slices.Concat(w.Config.FieldWarnings(w.Bridge.Topics), w.Bridge.WrongLists(), w.ruleTables.warnings(), w.memoryWarnings())
+		others := slices.Concat(w.Config.FieldWarnings(w.Bridge.Topics), w.Bridge.WrongLists(), w.ruleTables.warnings(), w.memoryWarnings(),
+			keyIndexWarnings(w.Config.NodeID, w.Bridge.KeyIndexStatus().Shortfalls, time.Now()))
 		for _, warning := range others {
 			if isNew(warning) {
 				warn(warning)

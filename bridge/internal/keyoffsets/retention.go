@@ -1,0 +1,135 @@
+package keyoffsets
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+)
+
+const (
+	// cleanEvery is how often the index follows the free space and Kafka's retention.
+	cleanEvery = 5 * time.Minute
+	// logStartTimeout limits one question to Kafka.
+	logStartTimeout = 5 * time.Second
+)
+
+// followKafka regularly deletes the files whose records Kafka has all deleted, and finds the topics of which Kafka has
+// more than the index can keep.
+func (x *Index) followKafka(ctx context.Context) {
+	ticker := time.NewTicker(cleanEvery)
+	defer ticker.Stop()
+	starts := logStarts{ask: x.cfg.LogStart}
+	for {
+		x.evict()
+		x.findShortfalls(ctx, &starts)
+		select {
+		case <-x.cut:
+			starts.known = nil
+		case <-ticker.C:
+			starts.known = nil
+			x.deleteEmptied(ctx, &starts)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// logStarts asks Kafka once for the first offset of each partition.
+type logStarts struct {
+	ask   func(context.Context, port.TopicPartition) (port.Offset, error)
+	known map[port.TopicPartition]port.Offset
+}
+
+// of returns -1 if Kafka does not answer.
+func (l *logStarts) of(ctx context.Context, t Topic, partition int32) port.Offset {
+	tp := port.TopicPartition{Topic: t.Source, Partition: partition}
+	if start, isKnown := l.known[tp]; isKnown {
+		return start
+	}
+	ctx, cancel := context.WithTimeout(ctx, logStartTimeout)
+	defer cancel()
+	start, err := l.ask(ctx, tp)
+	if err != nil {
+		start = -1
+	}
+	if l.known == nil {
+		l.known = make(map[port.TopicPartition]port.Offset)
+	}
+	l.known[tp] = start
+	return start
+}
+
+func (x *Index) deleteEmptied(ctx context.Context, starts *logStarts) {
+	for _, t := range x.sortedTopics() {
+		for _, f := range t.files {
+			isEmptied := ctx.Err() == nil
+			for i := 0; i < len(f.extents) && isEmptied; i++ {
+				isEmptied = starts.of(ctx, t.Topic, f.extents[i].partition) >= f.extents[i].To
+			}
+			if isEmptied {
+				x.delete(f)
+			}
+		}
+	}
+}
+
+// findShortfalls estimates what the limited topics lack. The missing records are taken to be like the covered ones.
+func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) {
+	var shortfalls []port.KeyIndexShortfall
+	var needed float64
+	for _, t := range x.sortedTopics() {
+		if t.isObsolete {
+			continue
+		}
+		needed += float64(t.bytes)
+		if !t.isLimited {
+			continue
+		}
+		covered, missing, isKnown := t.countOffsets(ctx, starts)
+		if !isKnown { // The last estimate stays until Kafka answers.
+			return
+		}
+		if missing > 0 {
+			needed += float64(t.bytes) * float64(missing) / float64(covered)
+			shortfalls = append(shortfalls, port.KeyIndexShortfall{Topic: t.Name, Oldest: cmp.Or(t.files[0].oldest, t.files[0].time)})
+		}
+	}
+	for i := range shortfalls {
+		shortfalls[i].Limit, shortfalls[i].NeededLimit = x.limit(), x.limitFor(int64(min(needed, 1<<60)))
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.shortfalls = shortfalls
+}
+
+// countOffsets returns how many offsets the files cover, and how many Kafka has before those.
+func (t *topic) countOffsets(ctx context.Context, starts *logStarts) (covered, missing port.Offset, isKnown bool) {
+	var spans []span
+	for _, f := range t.files {
+		spans = append(spans, f.spans...)
+	}
+	extents := extentsOf(spans)
+	for i, e := range extents {
+		covered += e.To - e.From
+		if i > 0 && extents[i-1].partition == e.partition {
+			continue
+		}
+		start := starts.of(ctx, t.Topic, e.partition)
+		if start < 0 {
+			return 0, 0, false
+		}
+		missing += max(0, e.From-start)
+	}
+	return covered, missing, true
+}
+
+// limitFor returns about the lowest limit under which so many bytes of files do not make the index full.
+func (x *Index) limitFor(bytes int64) int64 {
+	for limit := bytes; ; limit += limit/16 + 1 {
+		if _, full := x.thresholds(limit); full >= bytes {
+			return limit
+		}
+	}
+}
