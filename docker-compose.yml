@@ -22,7 +22,8 @@
 #
 # For development: one broker, no TLS to it or to clients, and by default no tokens. So all ports are published on the
 # loopback interface only. TIDEWIRE_PUBLISH=0.0.0.0 opens the clients' to your network: to a phone, say.
-# That needs a login, or TIDEWIRE_AUTH=none.
+# That needs a login, or TIDEWIRE_AUTH=none, which lets in everybody who reaches them. Set a login before you put a proxy
+# or a tunnel in front, too: the nodes cannot tell its clients from your own.
 name: tidewire
 
 x-node: &node

@@ -6,7 +6,8 @@
 #     --set env.TIDEWIRE_LISTEN=127.0.0.1:8080
 #   kubectl port-forward tidewire-0 8080 8081
 #
-# The node has no login, so it starts only on loopback, where the port-forward reaches it, or with TIDEWIRE_AUTH set to none.
+# The node has no login, so it starts only on loopback, where the port-forward reaches it, or with TIDEWIRE_AUTH set to none,
+# which opens the topics to everybody who reaches the node.
 secret: tidewire
 replicas: 1
 env:

@@ -15,7 +15,8 @@ guardReplicas: false
 #     --from-literal=cluster-secret="$(openssl rand -base64 32)" --from-literal=admin-token="$(openssl rand -hex 24)"
 secret: ""
 
-# The nodes' settings, as docs/configuration.md lists them. The first two are required. So is a login, or TIDEWIRE_AUTH: none.
+# The nodes' settings, as docs/configuration.md lists them. The first two are required. So is a login, or TIDEWIRE_AUTH: none,
+# which opens the topics to everybody who reaches the nodes.
 env: {}
 #  TIDEWIRE_KAFKA_BROKERS: kafka:9092
 #  TIDEWIRE_KAFKA_TOPICS: prices,chat
