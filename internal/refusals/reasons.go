@@ -16,6 +16,7 @@ const (
 	TLS           Reason = "tls"
 	PlainHTTP     Reason = "plain_http"
 	NoCertificate Reason = "no_certificate"
+	Forwarded     Reason = "forwarded"
 	Host          Reason = "host"
 	Origin        Reason = "origin"
 	Upgrade       Reason = "upgrade"
@@ -34,7 +35,7 @@ const (
 
 // precedesTokens reports whether the node refuses for this reason before it looks at a token.
 func (r Reason) precedesTokens() bool {
-	return r == TLS || r == PlainHTTP || r == NoCertificate || r == Host || r == Origin || r == Upgrade
+	return r == TLS || r == PlainHTTP || r == NoCertificate || r == Forwarded || r == Host || r == Origin || r == Upgrade
 }
 
 // advice has, for each reason, what happens, what a Refusal's Detail is, and what to do.
@@ -44,7 +45,9 @@ var advice = map[Reason]struct{ cause, detail, remedy string }{
 	PlainHTTP: {"they do not use TLS on a port that requires it", "",
 		"Let the apps, or the proxy, connect with wss:// or https://."},
 	NoCertificate: {"they send no TLS certificate", "",
-		"Give the apps certificates, or unset TIDEWIRE_TLS_CLIENT_CA."},
+		"Give the apps certificates, or unset TIDEWIRE_TLS_CLIENT_CA, which opens the port to clients without one."},
+	Forwarded: {"a proxy forwards them to a node without a login", "",
+		"Require tokens with TIDEWIRE_AUTH=jwt, or open the topics to everybody who reaches the proxy with TIDEWIRE_AUTH=none."},
 	Host: {"they ask for an unknown host name", "host",
 		"If the name is yours, add it to TIDEWIRE_HOSTS. A proxy must forward Host. Without a login, that can open the node to all clients of the proxy."},
 	Origin: {"the origin of their page is not allowed", "origin",
@@ -52,7 +55,7 @@ var advice = map[Reason]struct{ cause, detail, remedy string }{
 	Upgrade: {"their WebSocket handshakes arrive incomplete", "",
 		"Let the proxy use HTTP/1.1, and forward Upgrade and Connection."},
 	NoToken: {"they send no token", "",
-		"Give the apps tokens, and let the proxy forward Authorization. If they need none, compare their subjects with TIDEWIRE_ANONYMOUS_SUB and TIDEWIRE_ANONYMOUS_PUB."},
+		"Give the apps tokens, and let the proxy forward Authorization. If they need none, compare their subjects with TIDEWIRE_ANONYMOUS_SUB and TIDEWIRE_ANONYMOUS_PUB, which open subjects to everybody."},
 	Signature: {"the signature of their tokens matches no key", "",
 		"Give the nodes the secret or key with which the backend signs: compare TIDEWIRE_AUTH_JWT_SECRET and TIDEWIRE_AUTH_JWT_SECRET_ENCODING, the public keys or TIDEWIRE_AUTH_JWKS_URL."},
 	Issuer: {"their tokens are from another issuer", "iss",

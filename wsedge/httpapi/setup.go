@@ -26,12 +26,13 @@ const (
 
 // originError is the error for a page that may not connect.
 func (a *API) originError(r *http.Request) *protocol.Error {
+	client, _ := a.Limits.ClientOf(r)
 	if a.refusesForwarded(r) {
+		outcome.Refused(a.trackerOf(r), client, refusals.Forwarded, "")
 		a.warnSetup(setupForwarded, r, "refused a request: "+forwardedRefusal)
 		return &protocol.Error{Code: protocol.CodeForbidden, Message: forwardedRefusal}
 	}
 	origin, host := shorten(r.Header.Get("Origin")), shorten(r.Host)
-	client, _ := a.Limits.ClientOf(r)
 	if !a.hasHost(r) {
 		outcome.Refused(a.trackerOf(r), client, refusals.Host, host)
 		a.warnSetup(setupHost, r, "refused a request for an unknown host name: if it is this node's name, add it to TIDEWIRE_HOSTS"+a.loginAdvice())

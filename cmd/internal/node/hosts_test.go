@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -90,6 +93,38 @@ func TestNodeWithoutLoginRefusesForwardedRequests(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A proxy that forwards TCP names its clients by the PROXY protocol. The node stays ready while it refuses them all,
+// so it must tell its operator.
+func TestNodeWithoutLoginRefusesClientsOfTheProxyProtocol(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		topic := k.topic(t, 1, nil)
+		c := startCluster(t, k, 1, topic, func(cfg *config.Config) {
+			cfg.Groups, cfg.Limits.ProxyProtocol = 1, true
+			cfg.Limits.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+		})
+		isRefused := func(client, path string) bool {
+			head := "PROXY TCP4 " + client + " 127.0.0.1 5000 8080\r\nGET " + path + "?subject=/" + topic + "/k HTTP/1.1\r\nHost: localhost\r\n"
+			return strings.Contains(refusalOf(t, c.addr(0), head), "this node has no login")
+		}
+		for _, path := range []string{"/sse", "/history"} {
+			if isRefused("127.0.0.1", path) {
+				t.Errorf("a local client is refused at %s", path)
+			}
+			for i := range 10 {
+				if !isRefused(fmt.Sprint("203.0.113.", i), path) {
+					t.Errorf("a client on another machine is served at %s", path)
+				}
+			}
+		}
+		time.Sleep(untilVerdict)
+		if reason := c.nodes[0].refusedFor(); reason != string(refusals.Forwarded) {
+			t.Errorf("the node says that it refuses most clients for the reason %q", reason)
+		}
+	})
 }
 
 // refusesHost sends the head of a request, and reports whether the answer is the refusal that names TIDEWIRE_HOSTS.
