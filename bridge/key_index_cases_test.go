@@ -8,11 +8,14 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
+	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-func withKeyIndex(t *testing.T) Option {
-	return func(c *bridge.Config) { c.KeyIndexDir, c.MaxSince = t.TempDir(), 100*365*24*time.Hour }
+func withKeyIndex(t *testing.T) Option { return withKeyIndexIn(t.TempDir()) }
+
+func withKeyIndexIn(dir string) Option {
+	return func(c *bridge.Config) { c.KeyIndexDir, c.MaxSince = dir, 100*365*24*time.Hour }
 }
 
 func startAtTheEnd(c *bridge.Config) { c.Start = bridge.StartPolicy{} }
@@ -28,13 +31,22 @@ func leadOrders(nodes ...*Node) {
 
 // candidatesOf empties the cache of the orders, and returns the answer for a reader of a key from an offset on. An
 // earlier question has given the backfill its chance.
-func candidatesOf(t *testing.T, n *Node, key string, from bridge.Offset) (c port.Candidates) {
-	n.EmptyCache()
+func candidatesOf(t *testing.T, n *Node, key string, from bridge.Offset) port.Candidates {
+	return candidatesIn(t, n, Orders0, key, from)
+}
+
+func candidatesIn(t *testing.T, n *Node, tp bridge.TopicPartition, key string, from bridge.Offset) (c port.Candidates) {
+	emptyCache(n, tp)
 	for range 2 {
 		time.Sleep(time.Minute)
-		c = n.Candidates(Context(t), Orders0, []byte(key), false, ledgerOf(n, Orders0).BeforeAny(from), from)
+		c = n.Candidates(Context(t), tp, []byte(key), false, ledgerOf(n, tp).BeforeAny(from), from)
 	}
 	return c
+}
+
+func emptyCache(n *Node, tp bridge.TopicPartition) {
+	p := n.Replica.StartedPartition(tp)
+	p.View(func(l *ledger.Ledger) { p.Log.Reset(l.Head()) })
 }
 
 func lists(c port.Candidates, offset bridge.Offset) bool {
@@ -56,6 +68,79 @@ func TestKeyIndexAfterSchemasWereTurnedOn(t *testing.T) {
 			t.Errorf("a scan finds the key 42 at offset 0, but the index says %+v", c)
 		}
 	})
+}
+
+// With the setting, the coordinator has moved the ids into the keys and values, where a replay without it has none.
+func TestKeyIndexAfterSchemasWereTurnedOff(t *testing.T) {
+	mapped := bridge.TopicPartition{Topic: "by-room"}
+	for _, c := range []struct {
+		header, template string
+		with             func(*SchemaRegistry) Option
+		tp               bridge.TopicPartition
+		key              string
+	}{
+		{"__key_schema_id", "${room}", WithSchemaKeys, Orders0, "m1"},
+		{"__key_schema_id", "${key}/x", WithSchemaKeys, mapped, "m1/x"},
+		{"__value_schema_id", "${room}", WithSchemas, mapped, "lobby"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			k, r, rooms := NewKafka(), NewRaft(), WithMapping(t, "by-room=orders:"+c.template)
+			k.Do(func() {
+				header := bridge.Header{Key: c.header, Value: []byte(Written(1, ""))}
+				k.Part(Orders0).Append(bridge.Record{Key: []byte("m1"), Value: []byte(`{"room":"lobby"}`), Headers: []bridge.Header{header}})
+			})
+			old := r.AddNode(t, k, "n1", c.with(NewSchemaRegistry("any")), rooms)
+			changed := r.AddNode(t, k, "n2", rooms, withKeyIndex(t))
+			leadOrders(old, changed)
+			if found := candidatesIn(t, changed, c.tp, c.key, 0); !lists(found, 0) {
+				t.Errorf("%s: a scan finds the key %s at offset 0, but the index says %+v", c.header, c.key, found)
+			}
+		})
+	}
+}
+
+// A new field in a schema of values must not cost a backfill of a topic whose keys stay the same.
+func TestWhichChangesKeepTheKeyIndex(t *testing.T) {
+	format := func(keys, values string) Option {
+		f := &port.RecordFormat{Name: keys + "=" + values, KeyName: keys, Key: port.Decoded, Value: port.Decoded}
+		f.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+			return r, nil
+		}
+		return func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return f } }
+	}
+	for _, c := range []struct {
+		keys, values, template string
+		want                   []string
+	}{
+		{"k1", "v1", "${room}", []string{"orders", "by-room"}},
+		{"k1", "v2", "${room}", []string{"orders"}},
+		{"k1", "v1", "${room}/x", []string{"orders"}},
+		{"k2", "v1", "${room}", nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			k, r, index := NewKafka(), NewRaft(), withKeyIndexIn(t.TempDir())
+			r.Counts = false
+			k.Write(Orders0, "m1", `{"room":"lobby"}`)
+			leader, before := r.AddNode(t, k, "n1"), r.AddNode(t, k, "n2", format("k1", "v1"), WithMapping(t, "by-room=orders:${room}"), index)
+			leadOrders(leader, before)
+			before.Stop()
+			after := r.HeldNode(t, k, "n2", format(c.keys, c.values), WithMapping(t, "by-room=orders:"+c.template), index)
+			after.TopicsChanged(TopicMap("orders", 1, 1))
+			r.Join(t, after, leader)
+			settle()
+			var kept []string
+			for _, topic := range []string{"orders", "by-room"} {
+				tp := bridge.TopicPartition{Topic: topic}
+				emptyCache(after, tp)
+				if after.Candidates(Context(t), tp, []byte("m1"), false, ledgerOf(after, tp).BeforeAny(0), 0).Coverage == port.Sparse {
+					kept = append(kept, topic)
+				}
+			}
+			if !slices.Equal(kept, c.want) {
+				t.Errorf("%+v: the index has kept %q", c, kept)
+			}
+		})
+	}
 }
 
 // A registry that was there for the backfill may be gone for a replay. One gap then stands for several records.

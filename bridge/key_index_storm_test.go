@@ -31,16 +31,20 @@ type keyStorm struct {
 	topicID             byte
 	partitions          int32
 	template            string // The voter has this mapping, and the edge may have another.
+	limit               int64  // The voter's index may take so many bytes.
 	lines               []string
 	skipped             int // The answers have let readers skip so many offsets.
 }
 
 var stormTemplates = []string{"${value.to[*]}/${key}", "${value.to[*]}", "${key}/x"}
 
+// The first limit is the default, under which files are merged. The others have room for only some of the files.
+var stormLimits = []int64{0, 6 << 10, 12 << 10}
+
 // The index may only let a reader skip what a scan would not have given it: no record of its subject, and no gap. That
 // must hold through kills, damaged files, snapshots, retention, compaction, aborted transactions, truncations,
-// unreadable records, re-created and grown topics, seeks and changed mappings. In the end the backfill covers
-// everything.
+// unreadable records, re-created and grown topics, seeks, changed mappings, merges and evictions. In the end the
+// backfill covers everything.
 func TestStormOfSkips(t *testing.T) {
 	simnet.Seeds(t, 12, func(t *testing.T, seed uint64) {
 		s := &keyStorm{t: t, r: rand.New(rand.NewPCG(seed, 0)), k: NewKafka(), raft: NewRaft(), dir: t.TempDir(), topicID: 1, partitions: 1}
@@ -59,6 +63,7 @@ func (s *keyStorm) run() {
 	s.leader.TopicsChanged(s.topics())
 	s.leader.TakeLead()
 	settle()
+	s.limit = stormLimits[s.r.IntN(len(stormLimits))]
 	s.voter, s.edge = s.join("voter", s.dir), s.join("edge", "")
 	for i := 0; i < 40 && !s.t.Failed(); i++ {
 		s.write()
@@ -71,6 +76,10 @@ func (s *keyStorm) run() {
 	}
 	if s.skipped == 0 {
 		s.t.Error("no answer has skipped anything")
+	}
+	if s.limit > 0 {
+		s.limit = 0
+		s.restart()
 	}
 	s.checkBackfill()
 }
@@ -85,7 +94,7 @@ func (s *keyStorm) join(id bridge.NodeID, dir string) *Node {
 		s.seedSecret(filepath.Join(dir, "secret"))
 	}
 	n := s.raft.HeldNode(s.t, s.k, id, WithMapping(s.t, "by-customer=orders:"+s.template), func(c *bridge.Config) {
-		c.KeyIndexDir, c.KeyIndexFileEntries, c.MaxSince = dir, 150, 100*365*24*time.Hour
+		c.KeyIndexDir, c.KeyIndexFileEntries, c.KeyIndexBytes, c.MaxSince = dir, 100, s.limit, 100*365*24*time.Hour
 	})
 	n.TopicsChanged(s.topics())
 	s.raft.Join(s.t, n, s.leader)
@@ -158,6 +167,7 @@ func (s *keyStorm) breakSomething() {
 		{"a kill and a damaged file", func() { s.damage(); s.restart() }},
 		{"a damaged file", s.damage},
 		{"another mapping on the voter", func() { s.template = stormTemplates[s.r.IntN(len(stormTemplates))]; s.restart() }},
+		{"another limit", func() { s.limit = stormLimits[s.r.IntN(len(stormLimits))]; s.restart() }},
 		{"the voter falls behind", func() {
 			s.raft.Hold(0, "voter", true)
 			s.write()
@@ -266,7 +276,7 @@ func ledgerOf(n *Node, tp bridge.TopicPartition) (copied *ledger.Ledger) {
 // follow empties a partition's cache, and visits the answers for a reader that starts after a share of Kafka's log.
 func (s *keyStorm) follow(n *Node, tp bridge.TopicPartition, key []byte, isPrefix bool, share float64, visit func(port.Candidates, bridge.Offset, bridge.Position)) {
 	p := n.Replica.StartedPartition(tp)
-	p.View(func(l *ledger.Ledger) { p.Log.Reset(l.Head()) })
+	emptyCache(n, tp)
 	l := ledgerOf(n, tp)
 	start, _ := s.k.Earliest(Context(s.t), Orders0)
 	from := p.Scale.Edge(start)

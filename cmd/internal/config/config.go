@@ -136,6 +136,8 @@ type Config struct {
 
 	// KeepEntries shortens the hour of replication.Config.KeepEntries in tests.
 	KeepEntries time.Duration
+	// KeyIndexFileEntries makes the files of the key index small in tests.
+	KeyIndexFileEntries int
 	// Network replaces TCP in tests.
 	Network Network
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
-// The node n3 has no index of keys, and the edge may follow any voter.
-const indexedVoters, scanningVoter, stormEdge = 2, 2, 3
+// The index of n1 merges its files, that of n2 also evicts them, and n3 has none. The edge may follow any voter.
+const indexedVoters, evictingVoter, scanningVoter, stormEdge = 2, 1, 2, 3
 
 type replayStorm struct {
 	*rooms
@@ -48,6 +48,10 @@ func TestStormOfReplays(t *testing.T) {
 			withEdges(cfg)
 			withInbox(t, cfg)
 			cfg.CacheTTL, cfg.Limits.Since, cfg.NoKeyIndex = 5*time.Second, 24*time.Hour, cfg.NodeID == "n3"
+			cfg.KeyIndexFileEntries = 40
+			if cfg.NodeID == "n2" {
+				cfg.KeyIndexBytes = 8 << 10
+			}
 		})
 		s.c.addEdge("e1")
 		for i := 0; i < 12 && !t.Failed(); i++ {
@@ -168,10 +172,16 @@ func (s *replayStorm) check(subject string) {
 		return
 	}
 	limit := fmt.Sprint(1 + s.r.IntN(10))
-	head, got := getHistory(t, s.c.addr(s.r.IntN(indexedVoters)), url.Values{"subject": {subject}, "last": {limit}})
-	for pages := 0; head.Get("Tidewire-More") == "true" && pages < 1000; pages++ {
+	node = s.r.IntN(indexedVoters)
+	head, got := getHistory(t, s.c.addr(node), url.Values{"subject": {subject}, "last": {limit}})
+	for range 1000 {
+		isEvicted := node == evictingVoter && head.Get("Tidewire-Last-Limited") == "no_index"
+		if head.Get("Tidewire-More") != "true" && !isEvicted {
+			break
+		}
+		node = (node + 1) % indexedVoters
 		var page []*frame
-		head, page = getHistory(t, s.c.addr(pages%indexedVoters), url.Values{"subject": {subject}, "limit": {limit}, "before": {head.Get("Tidewire-Before")}})
+		head, page = getHistory(t, s.c.addr(node), url.Values{"subject": {subject}, "limit": {limit}, "before": {head.Get("Tidewire-Before")}})
 		got = slices.Concat(page, got)
 	}
 	if byPosition(got) != byPosition(all) {

@@ -168,7 +168,7 @@ func (n *Node) buildBridge() error {
 		StateDir:     n.inDataDir("state"), StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
 		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
 		KeyIndexDir: n.inDataDir("key-index"), KeyIndexBytes: cfg.KeyIndexBytes, NoKeyIndex: cfg.NoKeyIndex, ReplayBytes: cfg.Limits.ReplayBytes,
-		MaxSince: cfg.Limits.Since, Metrics: n.metrics, Log: n.component("bridge"),
+		KeyIndexFileEntries: cfg.KeyIndexFileEntries, MaxSince: cfg.Limits.Since, Metrics: n.metrics, Log: n.component("bridge"),
 	})
 	if err != nil {
 		return err
