@@ -59,7 +59,7 @@ func TestAMonthOfTheKeyIndex(t *testing.T) {
 					}
 				})
 			}
-			m.check(day)
+			m.check(day, voter)
 		}
 		if m.kills < 3 {
 			t.Errorf("only %d kills have met a merge", m.kills)
@@ -149,7 +149,7 @@ func (m *month) returnBySnapshot(voter int) {
 	m.restart(voter)
 	m.waitQuiet()
 	subLast(m.t, m.c.addr(voter), "/chat/room", 1000)
-	if m.c.nodes[voter].metric("tidewire_key_index_backfill_bytes_total") == 0 {
+	if m.c.nodes[voter].node.bridge.KeyIndexStatus().Backfilled == 0 {
 		m.t.Error("the voter has returned without a hole in its index")
 	}
 }
@@ -161,12 +161,17 @@ func (m *month) waitQuiet() {
 	m.c.waitEvicted("busy", "chat", "notes", "inbox")
 }
 
-func (m *month) check(day int) {
+// check reads each room from each voter. Only a voter that has restarted may need a backfill for a quiet one.
+func (m *month) check(day, restarted int) {
 	m.waitQuiet()
 	for voter, a := range m.c.nodes {
+		backfilled := a.node.bridge.KeyIndexStatus().Backfilled
 		for _, subject := range []string{"/chat/room", "/notes/room", m.inboxes[voter]} {
 			subbed, msgs := subLast(m.t, m.c.addr(voter), subject, 1000)
 			wantMessages(m.t, fmt.Sprintf("day %d, %s of %s, %q", day, subject, a.cfg.NodeID, subbed.LastLimited), msgs, 1, day)
+		}
+		if voter != restarted && a.node.bridge.KeyIndexStatus().Backfilled > backfilled {
+			m.t.Errorf("day %d: %s has lost entries of a quiet topic", day, a.cfg.NodeID)
 		}
 		subbed, msgs := subLast(m.t, m.c.addr(voter), "/busy/room", 1000)
 		times, status := m.written["busy"], a.node.bridge.KeyIndexStatus()
