@@ -11,7 +11,8 @@ import (
 )
 
 // Confluent's serializers apply the rules of the schema with which they write, and none of the schemas that it refers
-// to. Nodes have no keys, so they refuse to publish wherever those serializers would encrypt.
+// to. Nodes run no rules, so they refuse to publish wherever those serializers would change the data, as by encrypting
+// or masking a field.
 
 type ruleSet struct {
 	DomainRules   []rule `json:"domainRules"`
@@ -21,25 +22,33 @@ type ruleSet struct {
 
 type rule struct {
 	Name     string   `json:"name"`
+	Kind     string   `json:"kind"`
 	Type     string   `json:"type"`
 	Mode     string   `json:"mode"`
 	Tags     []string `json:"tags"`
 	Disabled bool     `json:"disabled"`
 }
 
-// encrypting returns the rules that make a client encrypt when it writes. A mode or place that is unknown here counts.
-func (s ruleSet) encrypting() []rule {
+// transforming returns the rules that make a client change what it writes. A kind, mode or place that is unknown here
+// counts, and so does every type, because anybody can register an executor under a new name.
+func (s ruleSet) transforming() []rule {
 	if slices.Contains([]string{"NONE", "GATEWAY", "SERVER"}, s.EnableAt) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Concat(s.DomainRules, s.EncodingRules), func(r rule) bool {
-		return r.Disabled || r.Mode == "READ" || !strings.Contains(strings.ToUpper(r.Type), "ENCRYPT")
+		isOnlyACheck := r.Kind == "CONDITION" && !strings.Contains(strings.ToUpper(r.Type), "ENCRYPT")
+		return r.Disabled || r.Mode == "READ" || isOnlyACheck
 	})
 }
 
-// checkRules returns a refusal if a rule may encrypt a part of a schema's values, and another error if that is unknown.
+// selectsByTags reports whether a rule changes only the fields with its tags. Other types get the whole value.
+func (r rule) selectsByTags() bool {
+	return len(r.Tags) > 0 && (strings.EqualFold(r.Type, "ENCRYPT") || strings.EqualFold(r.Type, "CEL_FIELD"))
+}
+
+// checkRules returns a refusal if a rule may change a part of a schema's values, and another error if that is unknown.
 func (r *Registry) checkRules(ctx context.Context, found registered) error {
-	rules := found.Rules.encrypting()
+	rules := found.Rules.transforming()
 	if len(rules) == 0 {
 		return nil
 	}
@@ -47,12 +56,11 @@ func (r *Registry) checkRules(ctx context.Context, found registered) error {
 	if err != nil {
 		return err
 	}
-	// A registry's default rules are in all its schemas, also in those that have no field to encrypt.
+	// A registry's default rules are in all its schemas, also in those that have no field to change.
 	isUsed := func(tag string) bool { return found.assignsTag(tag) || mayHaveTag(s, tag) }
 	for _, rule := range rules {
-		selectsByTags := strings.EqualFold(rule.Type, "ENCRYPT") && len(rule.Tags) > 0
-		if !selectsByTags || slices.ContainsFunc(rule.Tags, isUsed) {
-			return refusal(fmt.Sprintf("has the encryption rule %q, and nodes cannot encrypt: "+
+		if !rule.selectsByTags() || slices.ContainsFunc(rule.Tags, isUsed) {
+			return refusal(fmt.Sprintf("has the rule %q, which changes what is written, and nodes run no rules: "+
 				"publish to another topic, and let a service with Confluent's serializer write this one", rule.Name))
 		}
 	}

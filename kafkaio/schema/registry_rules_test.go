@@ -70,40 +70,52 @@ func withRules(rules string, more map[string]any) map[string]any {
 }
 
 func isRefusedByRule(err error) bool {
-	return errors.As(err, new(*bridge.SchemaError)) && strings.Contains(err.Error(), `has the encryption rule "hide"`)
+	return errors.As(err, new(*bridge.SchemaError)) && strings.Contains(err.Error(), `has the rule "hide"`)
 }
 
-func TestPublishIsRefusedWhereARuleEncrypts(t *testing.T) {
+func TestPublishIsRefusedWhereARuleChangesIt(t *testing.T) {
 	changed := func(from, to string) string { return strings.Replace(encryptPII, from, to, 1) }
 	schema := func(kind, text string) map[string]any { return map[string]any{"schemaType": kind, "schema": text} }
+	masks := func(from, to string) string { return strings.Replace(changed("ENCRYPT", "CEL_FIELD"), from, to, 1) }
 	untagged := schema("AVRO", plainPerson)
 	const protobuf = `syntax = "proto3"; import "confluent/meta.proto"; message P { string passport = 1 [(confluent.field_meta).tags = "PII"]; }`
 	for name, c := range map[string]struct {
 		answer    map[string]any
 		isRefused bool
 	}{
-		"Avro":               {withRules(encryptPII, nil), true},
-		"Protobuf":           {withRules(encryptPII, schema("PROTOBUF", protobuf)), true},
-		"a descriptor":       {withRules(encryptPII, schema("PROTOBUF", base64.StdEncoding.EncodeToString([]byte("\x1a\x03PII")))), true},
-		"JSON Schema":        {withRules(encryptPII, schema("JSON", `{"properties":{"passport":{"confluent:tags":["PII"]}}}`)), true},
-		"an escaped tag":     {withRules(encryptPII, schema("AVRO", strings.Replace(taggedPerson, "PII", `\u0050II`, 1))), true},
-		"a referenced tag":   {withRules(encryptPII, map[string]any{"schema": `"Person"`, "references": personReference}), true},
-		"a tag in metadata":  {withRules(encryptPII, map[string]any{"schema": plainPerson, "metadata": json.RawMessage(`{"tags":{"**.passport":["PII"]}}`)}), true},
-		"all fields":         {withRules(changed(`,"tags":["PII"]`, ""), untagged), true},
-		"the whole value":    {withRules(`{"encodingRules":[{"name":"hide","type":"ENCRYPT_PAYLOAD","tags":["other"]}]}`, untagged), true},
-		"only for writes":    {withRules(changed("WRITEREAD", "WRITE"), nil), true},
-		"in lower case":      {withRules(changed("ENCRYPT", "encrypt"), nil), true},
-		"for clients":        {withRules(changed("{", `{"enableAt":"CLIENT",`), nil), true},
-		"after another rule": {withRules(changed("[", `[{"name":"other","kind":"NEW","type":"CEL"},`), nil), true},
+		"Avro":                {withRules(encryptPII, nil), true},
+		"Protobuf":            {withRules(encryptPII, schema("PROTOBUF", protobuf)), true},
+		"a descriptor":        {withRules(encryptPII, schema("PROTOBUF", base64.StdEncoding.EncodeToString([]byte("\x1a\x03PII")))), true},
+		"JSON Schema":         {withRules(encryptPII, schema("JSON", `{"properties":{"passport":{"confluent:tags":["PII"]}}}`)), true},
+		"an escaped tag":      {withRules(encryptPII, schema("AVRO", strings.Replace(taggedPerson, "PII", `\u0050II`, 1))), true},
+		"a referenced tag":    {withRules(encryptPII, map[string]any{"schema": `"Person"`, "references": personReference}), true},
+		"a tag in metadata":   {withRules(encryptPII, map[string]any{"schema": plainPerson, "metadata": json.RawMessage(`{"tags":{"**.passport":["PII"]}}`)}), true},
+		"all fields":          {withRules(changed(`,"tags":["PII"]`, ""), untagged), true},
+		"the whole value":     {withRules(`{"encodingRules":[{"name":"hide","type":"ENCRYPT_PAYLOAD","tags":["other"]}]}`, untagged), true},
+		"only for writes":     {withRules(changed("WRITEREAD", "WRITE"), nil), true},
+		"in lower case":       {withRules(changed("ENCRYPT", "encrypt"), nil), true},
+		"for clients":         {withRules(changed("{", `{"enableAt":"CLIENT",`), nil), true},
+		"after another rule":  {withRules(changed("[", `[{"name":"other","kind":"CONDITION","type":"CEL"},`), nil), true},
+		"a mask":              {withRules(masks("WRITEREAD", "WRITE"), nil), true},
+		"a mask without tags": {withRules(masks(`,"tags":["PII"]`, ""), untagged), true},
+		"CEL ignores tags":    {withRules(changed("ENCRYPT", "CEL"), untagged), true},
+		"JSONata":             {withRules(changed("ENCRYPT", "JSONATA"), untagged), true},
+		"a custom executor":   {withRules(changed("ENCRYPT", "REDACT"), untagged), true},
+		"an encoding rule":    {withRules(`{"encodingRules":[{"name":"hide","kind":"TRANSFORM","type":"GZIP"}]}`, untagged), true},
+		"an unknown kind":     {withRules(masks("TRANSFORM", "NEW"), nil), true},
+		"no kind":             {withRules(masks(`"kind":"TRANSFORM",`, ""), nil), true},
 
-		"no rules":            {withRules("null", nil), false},
-		"disabled":            {withRules(changed(`"kind"`, `"disabled":true,"kind"`), nil), false},
-		"enabled nowhere":     {withRules(changed("{", `{"enableAt":"NONE",`), nil), false},
-		"for a gateway":       {withRules(changed("{", `{"enableAt":"GATEWAY",`), nil), false},
-		"only for reads":      {withRules(changed("WRITEREAD", "READ"), nil), false},
-		"another type":        {withRules(changed("ENCRYPT", "CEL"), nil), false},
-		"another tag":         {withRules(changed("PII", "PCI"), nil), false},
-		"no field with a tag": {withRules(encryptPII, untagged), false},
+		"no rules":             {withRules("null", nil), false},
+		"disabled":             {withRules(changed(`"kind"`, `"disabled":true,"kind"`), nil), false},
+		"enabled nowhere":      {withRules(changed("{", `{"enableAt":"NONE",`), nil), false},
+		"for a gateway":        {withRules(changed("{", `{"enableAt":"GATEWAY",`), nil), false},
+		"only for reads":       {withRules(changed("WRITEREAD", "READ"), nil), false},
+		"a condition":          {withRules(masks("TRANSFORM", "CONDITION"), nil), false},
+		"a mask for reads":     {withRules(masks("WRITEREAD", "READ"), nil), false},
+		"a mask of other tags": {withRules(masks("PII", "PCI"), nil), false},
+		"a migration":          {withRules(masks("domainRules", "migrationRules"), nil), false},
+		"another tag":          {withRules(changed("PII", "PCI"), nil), false},
+		"no field with a tag":  {withRules(encryptPII, untagged), false},
 	} {
 		for _, pinned := range []map[string]uint32{nil, {"people-value": 7, "people-key": 7}} {
 			synctest.Test(t, func(t *testing.T) {

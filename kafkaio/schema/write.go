@@ -235,7 +235,7 @@ func (r *Registry) newestOf(ctx context.Context, subject string, after time.Time
 	if err == nil {
 		err = r.checkRules(ctx, found)
 		if errors.As(err, new(refusal)) || err != nil && uint32(found.ID) != n.id {
-			n.codec = codec{} // The previous schema would write in the clear what the rule may encrypt.
+			n.codec = codec{} // The previous schema would write in the clear what the rule may hide.
 		}
 	}
 	if err == nil && (n.write == nil || uint32(found.ID) != n.id) {

@@ -75,4 +75,4 @@ for _ in range(150):
     if SECRET.encode() in written:
         emit(answer, VALUE, written, read=VALUE, referenced=referenced)
     else:
-        emit(answer, VALUE, None, refusal="has the encryption rule", referenced=referenced)
+        emit(answer, VALUE, None, refusal="has the rule", referenced=referenced)
