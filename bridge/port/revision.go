@@ -11,9 +11,12 @@ const (
 	// Revision1 writes out numbers with an exponent in subjects, reads a registry's bare Avro decimal without a length,
 	// and keeps the Protobuf lists and maps that have a value without a JSON form.
 	Revision1 Revision = 1
+	// Revision2 leaves a key as it is unless JSON or a schema types it, also the id in a key of the format debezium, and
+	// no longer assumes that a registry's bare Avro decimal lacks its length.
+	Revision2 Revision = 2
 
 	// CurrentRevision is the Revision of this release.
-	CurrentRevision = Revision1
+	CurrentRevision = Revision2
 )
 
 // A HighestRevision is a Revision that only rises. Any goroutine may use it.

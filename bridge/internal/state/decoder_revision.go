@@ -114,5 +114,8 @@ func (g *generation) checkDecoderRevision(f *rowfile.File, m *manifest) error {
 			return err
 		}
 	}
+	if g.metRevision() < m.Revision { // The record that raised it has left the file, and may have replaced another row.
+		return errUnknownRevision
+	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (n *shopNode) stopAndEdit(dir string, edit func(*state.Manifest)) {
 // withoutRevision makes a manifest one of release 0.10.0.
 func withoutRevision(m *state.Manifest) { m.WriterRevision, m.Revision, m.RecordFormat = 0, 0, "" }
 
-// revisedRegistry decodes keys and values to their own bytes. Revision 1 concerns its second schema.
+// revisedRegistry decodes keys and values to their own bytes. Revisions 1 and 2 concern its last two schemas.
 type revisedRegistry struct{ *SchemaRegistry }
 
 func (revisedRegistry) Reader(s bridge.Schema) (bridge.ValueReader, error) {
@@ -48,12 +48,12 @@ type revisedReader string
 func (revisedReader) AppendJSON(dst, value []byte) ([]byte, error) { return append(dst, value...), nil }
 
 func (r revisedReader) Revision() port.Revision {
-	return map[revisedReader]port.Revision{"revised": 1}[r]
+	return map[revisedReader]port.Revision{"revised": 1, "revised again": 2}[r]
 }
 
 func withRevisedSchemas(c *bridge.Config) {
 	orders := map[string]bool{"orders": true}
-	c.Schemas, c.SchemaTopics, c.SchemaKeys = revisedRegistry{NewSchemaRegistry("same", "revised")}, orders, orders
+	c.Schemas, c.SchemaTopics, c.SchemaKeys = revisedRegistry{NewSchemaRegistry("same", "revised", "revised again")}, orders, orders
 }
 
 // Only the file has the row, because each node starts from a Raft snapshot.
@@ -91,6 +91,55 @@ func TestDecoderRevisionInAnUpgrade(t *testing.T) {
 					m.RecordFormat = fmt.Sprint(" revision ", m.Revision)
 				})
 				run(viaResync, true) // This is the rollback from a later release.
+			})
+		})
+	}
+}
+
+// Release 0.11.0 has revision 1. It gave the text key 20E-1 the subject of the key 2.
+func TestDecoderRevisionAfterRevision1(t *testing.T) {
+	withFormat := func(c *bridge.Config) {
+		var met port.HighestRevision
+		format := &port.RecordFormat{Name: "keys", Key: port.Decoded, Revision: met.Load}
+		format.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+			if string(r.Key) == "20E-1" {
+				met.Raise(port.Revision2)
+			}
+			return r, nil
+		}
+		c.Formats = func(string) *port.RecordFormat { return format }
+	}
+	for name, c := range map[string]struct {
+		key, value string
+		saved      port.Revision
+		isRevised  bool
+	}{
+		"no change":                    {"2", `{"c":40}`, 0, false},
+		"a number of Flink":            {"2", `{"c":4E+1}`, 1, false},
+		"a text key":                   {"20E-1", `{"c":4E+1}`, 1, true},
+		"a key that has left the file": {"2", `{"c":40}`, 1, true},
+		"a bare decimal":               {"2", Written(3, `{"c":4E+1}`), 1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inShop(t, func(t *testing.T, s *shop) {
+				s.k.Write(Orders0, c.key, c.value)
+				dir, mine := t.TempDir(), &app{topic: "mine"}
+				run := func(via, readsKafka bool) *shopNode {
+					n := s.start(dir, "", nil, withRevisedSchemas, withFormat)
+					time.Sleep(time.Minute)
+					if got := n.fetched.Load(); got > 0 != readsKafka {
+						t.Errorf("start %d reads %d records from Kafka", s.started, got)
+					}
+					s.order(1, "3", "ben") // This takes the client past the resync point.
+					mine.want(n, via, "40/"+c.key+" ben/3")
+					return n
+				}
+				run(viaResync, true).stopAndEdit(dir, func(m *state.Manifest) {
+					m.WriterRevision, m.Revision = 1, c.saved
+					m.RecordFormat = []string{"keys", "keys revision 1"}[c.saved]
+				})
+				run(!c.isRevised, c.isRevised).Stop()
+				run(viaResume, false)
 			})
 		})
 	}

@@ -34,7 +34,7 @@ func (e *env) parseFormats(c *Config, p *problems) {
 		switch {
 		case item.topic == "" || !known || item.key && f != native.FormatSchema && !item.converts():
 			p.add(name, item.text, "want topic=json, text, binary, schema, protobuf:TYPE, avro:TYPE, avro-raw:TYPE, avro-single-object:TYPE, debezium, mongodb, connect, int, long or double. "+
-				"For its keys: topic/key=schema, protobuf:TYPE, avro:TYPE, avro-raw:TYPE, connect, int, long, double, windowed, windowed-changelog or session, or one such as windowed:long")
+				"For its keys: topic/key=schema, protobuf:TYPE, avro:TYPE, avro-raw:TYPE, connect, mongodb, text, int, long, double, windowed, windowed-changelog or session, or one such as windowed:long")
 		case wrong != nil:
 			p.add(name, item.text, "%v", wrong)
 		case pinned && (err != nil || f != native.FormatSchema || item.isPattern()):

@@ -12,7 +12,7 @@ func TestSettingsOfTheRegistry(t *testing.T) {
 	allRefused(t, "", "", []refused{
 		{set{formats: "orders=schema"}, []string{registry, "address"}},
 		{set{formats: "orders/key=schema"}, []string{registry, "address"}},
-		{set{formats: "orders/key=text"}, []string{formats, "topic/key=schema"}},
+		{set{formats: "orders/key=json"}, []string{formats, "topic/key=schema"}},
 		{set{formats: "orders=schema:x"}, []string{formats, "schema:17"}},
 		{set{formats: "orders=text:17"}, []string{formats, "schema:17"}},
 		{set{formats: "/key=schema"}, []string{formats, "topic/key=schema"}},

@@ -58,12 +58,19 @@ func (r *RecordFormats) isReadOnly(topic string) bool {
 // nameOf returns the format that converts a topic's keys or values, or nothing.
 func (r *RecordFormats) nameOf(topic string, key bool) string { return r.entryOf(topic, key).name() }
 
-// entryOf returns the entry that converts a topic's keys or values, or an empty one. The last entry with
-// the topic's name counts, else the first expression that matches.
+// entryOf returns the entry that converts a topic's keys or values, or an empty one.
 func (r *RecordFormats) entryOf(topic string, key bool) *formatEntry {
-	var found *formatEntry
-	for i := range r.entries {
-		f := &r.entries[i]
+	if f := findEntry(r.entries, topic, key); f != nil && f.converts() {
+		return f
+	}
+	return &formatEntry{}
+}
+
+// findEntry returns the entry for a topic's keys or values, or nil. The last entry with the topic's name counts, else
+// the first expression that matches.
+func findEntry(entries []formatEntry, topic string, key bool) (found *formatEntry) {
+	for i := range entries {
+		f := &entries[i]
 		if f.key != key {
 			continue
 		}
@@ -71,9 +78,6 @@ func (r *RecordFormats) entryOf(topic string, key bool) *formatEntry {
 		if f.topic == topic || isFirstMatch {
 			found = f
 		}
-	}
-	if found == nil || !found.converts() {
-		return &formatEntry{}
 	}
 	return found
 }
@@ -92,7 +96,8 @@ func (r *RecordFormats) joinsColumns(topic string) bool {
 		return false
 	}
 	key := r.nameOf(topic, true)
-	return format.IsKey(key) && strings.HasSuffix(key, format.Connect) || key == "" && format.IsTable(r.nameOf(topic, false))
+	hasColumns := format.IsKey(key) && strings.HasSuffix(key, format.Connect) || key == format.MongoDB
+	return hasColumns || key == "" && format.IsTable(r.nameOf(topic, false))
 }
 
 // Warnings returns what the formats have noticed in the records of these topics. r may be nil.

@@ -52,19 +52,18 @@ func (t *Topic) bySchema(written []byte, find finder, row bool) ([]byte, error) 
 // escapeColumn keeps the keys ("a/b", "c") and ("a", "b/c") apart, and the first out of a/*.
 var escapeColumn = strings.NewReplacer("~", "~0", "/", "~1")
 
-// columns returns the columns of a key with slashes between them. A key that is not JSON was
-// written as text, and stays as it is.
+// columns returns the columns of a key with slashes between them.
 func (c *conversion) columns(key []byte, find finder) ([]byte, error) {
+	if isBare(key) {
+		c.reviseBare(key)
+		return key, nil
+	}
 	json, err := c.payload(key, find)
 	switch {
 	case errors.Is(err, errNotJSON):
 		return key, nil
 	case err != nil || string(json) == "null":
 		return nil, err
-	case len(bytes.Trim(key, "0123456789eE")) == 0:
-		// A hexadecimal id such as 12e4 is text, and must not get the subject of the id 120000. Java writes a sign or a
-		// point in each number that has an exponent.
-		return key, nil
 	}
 	c.reviseByContent(json)
 	c.checkKeyTypes(key, json)
@@ -86,6 +85,14 @@ func (c *conversion) columns(key []byte, find finder) ([]byte, error) {
 		}
 	}
 	return []byte(strings.Join(columns, "/")), err
+}
+
+// isBare reports whether a key has no schema, and does not start like a JSON object or string. Nothing then shows that
+// it is JSON: StringConverter writes the text 20E-1 with the bytes that a number has, so the key must stay as it is.
+func isBare(key []byte) bool {
+	_, _, hasSchema := port.SplitSchema(key)
+	start := bytes.TrimLeft(bytes.TrimPrefix(key, []byte("\ufeff")), " \t\r\n")
+	return !hasSchema && (len(start) == 0 || start[0] != '{' && start[0] != '"')
 }
 
 // A column is a field of a key, with its JSON.

@@ -41,9 +41,9 @@ func (c *conversion) rowIn(value []byte) ([]byte, error) {
 	e := eventOf(json, 2)
 	isEnvelope, err := c.isEnvelope(json, &e)
 	if isEnvelope && e.isFromMongoDB() {
-		c.setOrigin(fromMongoDB)
+		c.origin = fromMongoDB
 	} else if err == nil {
-		c.setOrigin(fromTable)
+		c.origin = fromTable
 	}
 	if c.origin == fromMongoDB || !isEnvelope && (e.wrapped || e.mayBeEnvelope()) {
 		c.revise()

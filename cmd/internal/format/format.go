@@ -1,6 +1,6 @@
 // Package format reads the records that Debezium, Kafka Connect and Kafka Streams write, and those whose
 // schemas are files. It makes rows of them: a key as text, and a JSON value or a deletion. The result
-// depends only on the record and its schemas, so all nodes get the same. isDocument describes the one exception.
+// depends only on the record and its schemas, so all nodes get the same.
 package format
 
 import (
@@ -21,6 +21,9 @@ const (
 	Connect  = "connect"
 )
 
+// Text is the format of keys that stay as they are even if they look like JSON.
+const Text = "text"
+
 // IsValue reports whether values can have this format.
 func IsValue(name string) bool { return IsTable(name) || numbers[name] != nil }
 
@@ -33,7 +36,7 @@ func IsKey(name string) bool {
 	if windows[window] > 0 {
 		return !has || inner == "schema" || inner == Connect || numbers[inner] != nil
 	}
-	return name == Connect || numbers[name] != nil
+	return name == Connect || name == MongoDB || name == Text || numbers[name] != nil
 }
 
 // NeedsRegistry reports whether keys of this format always have schemas.
@@ -50,8 +53,9 @@ type Topic struct {
 	json       schema.ConnectJSON
 	files      Files
 
+	hasDocumentKeys bool // The keys are those of MongoDB's documents.
+
 	revised atomic.Bool // see revise
-	hasRows atomic.Bool // the last value was a table's, and not a document
 
 	met port.HighestRevision // It is the result of port.RecordFormat.Revision.
 }
@@ -76,6 +80,9 @@ func New(key, value string, registry bool) *Topic {
 	t := &Topic{key: key, value: value, registry: registry}
 	if window, inner, _ := strings.Cut(key, ":"); windows[window] > 0 {
 		t.window, t.key = windows[window], inner
+	}
+	if t.hasDocumentKeys = key == MongoDB || value == MongoDB; key == MongoDB {
+		t.key = Connect
 	}
 	decoding := func(name string, bySchema bool) port.Decoding {
 		switch {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"regexp"
 
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
@@ -44,9 +45,16 @@ func openDocument(value []byte) []byte {
 	return value
 }
 
-// documentID returns the id in a document's key as plain JSON, or nil if the key is not of a document.
+const documentKeys notice = "topic %s has documents of MongoDB, so its subjects have their ids as Extended JSON, " +
+	"such as \"anna\" with the quotes: write %[1]s=mongodb in TIDEWIRE_KAFKA_FORMATS, " +
+	"or add %[1]s/key=mongodb if apps need Extended JSON in values"
+
+// documentID returns the id in a document's key as plain JSON, or nil if the key is to be read as a table's.
+//
+// The key of the document anna is also that of a table's row whose id is "anna" with the quotes. A tombstone has no
+// value to tell them apart, so only the topic's format decides.
 func (c *conversion) documentID(key []byte) []byte {
-	if !c.isDocument() {
+	if c.value != Debezium && !c.hasDocumentKeys {
 		return nil
 	}
 	columns := keyColumns(key)
@@ -58,30 +66,29 @@ func (c *conversion) documentID(key []byte) []byte {
 	switch {
 	case id == nil || len(id) < len(text):
 		return nil
+	case id[0] != '"' && id[0] != '{': // The text is the id itself, whether it is a number or only looks like one.
+		c.reviseLiteralID(id)
+		return nil
 	case c.value == MongoDB:
-		return plainDocument(id)
+		id = plainDocument(id)
 	case isObject(id) && isObject(fields.Unwrap(id)): // mappings may name its fields, as in ${key.tenant}
 		return nil
+	default:
+		if c.origin != fromTable {
+			c.revise()
+		}
+		id = fields.Unwrap(id)
 	}
-	if id[0] == '"' || id[0] == '{' {
-		c.revise()
+	if c.hasDocumentKeys {
+		return id
 	}
-	return fields.Unwrap(id)
-}
-
-// isDocument reports whether the record is about a document.
-//
-// The key of the document anna is also that of a table's row whose id is "anna" with the quotes. A tombstone
-// has no value to tell them apart. So it counts as a document's unless the last value of the topic was a
-// table's, as that of the delete event before it is.
-func (c *conversion) isDocument() bool {
-	switch {
-	case c.value != Debezium:
-		return c.value == MongoDB
-	case c.origin != unknownOrigin:
-		return c.origin == fromMongoDB
+	if c.origin != fromTable {
+		c.met.Raise(port.Revision2)
 	}
-	return !c.hasRows.Load()
+	if c.origin == fromMongoDB {
+		c.notice(documentKeys)
+	}
+	return nil
 }
 
 // An origin is what a value shows of its database.
@@ -92,13 +99,6 @@ const (
 	fromTable
 	fromMongoDB
 )
-
-func (c *conversion) setOrigin(o origin) {
-	c.origin = o
-	if isTable := o == fromTable; c.hasRows.Load() != isTable { // mostly only read, because all partitions share it
-		c.hasRows.Store(isTable)
-	}
-}
 
 // plainDocument returns valid JSON without spaces, and with texts and numbers in the place of the objects
 // of Extended JSON. Its time is linear, because it does not enter a wrapper that it does not know.

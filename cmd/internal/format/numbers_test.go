@@ -23,9 +23,8 @@ func TestKeysWithAnExponent(t *testing.T) {
 	}{
 		{"=connect", `{"id":4E+1}`, "40", 1},
 		{"=connect", `{"a":"x","id":1.2E+3,"b":"1E+1"}`, "x/1200/1E+1", 1},
-		{"=connect", `4E+1`, "40", 1},
 		{"=debezium", withSchema(`{"type":"double"}`, "1.0E7"), "10000000", 1},
-		{"=mongodb", `{"id":"1.0E7"}`, "10000000", 1},
+		{"=mongodb", `{"id":"{\"$numberDouble\": \"1.0E7\"}"}`, "10000000", 1},
 		{"windowed:connect=", `{"id":4E+1}` + start, "40/1700000000000", 1},
 		{"double=", tinyDouble, tinyText, 1},
 		{"=connect", `{"id":40.0}`, "40.0", 0},

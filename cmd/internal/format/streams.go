@@ -64,7 +64,7 @@ func (c *conversion) readKey(key []byte, find finder) (text []byte, err error) {
 		return nil, errNoWindow
 	}
 	switch c.key {
-	case "":
+	case "", Text:
 	case Connect:
 		text, err = c.columns(text, find)
 	default:

@@ -83,6 +83,8 @@ func TestNotices(t *testing.T) {
 		{[]string{`1`}, `{"days":[` + strings.Repeat("95,", 27) + `95]}`, "[]"},
 		{[]string{`{"id":1}`}, `{"id":1,"members":[95,95,100,101,98,101,122,105,117,109],"note":"see __debezium_unavailable_value"}`, "[]"},
 		{[]string{row, withSchema(`{"type":"struct"}`, `{"id":1}`)}, row, "has changed"},
+		{[]string{`{"id":"\"anna\""}`}, document(`{}`), "t/key=mongodb"},
+		{[]string{`{"id":"\"anna\""}`}, `{"op":"c","after":{"id":"\"anna\""}}`, "[]"},
 		{[]string{`{"id":"1"}`}, withoutDocument, "post_image"},
 		{[]string{`{"id":"1"}`}, document(`{"_id": 1,"id": "2"}`), "[]"},
 	} {

@@ -49,7 +49,7 @@ func (c *conversion) usualChange(value []byte) (row []byte, isUsual bool) {
 	default:
 		return nil, false
 	}
-	c.setOrigin(fromTable)
+	c.origin = fromTable
 	return row, true
 }
 
