@@ -3,7 +3,6 @@ package bridge
 import (
 	"time"
 
-	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -74,17 +73,15 @@ func (c *coordinator) mustWait(f fetchedRun) bool {
 // first proposal is applied.
 func (c *coordinator) proposeSchemas(topic string, records []Record) {
 	c.eachMissing(topic, records, func(id SchemaID) {
-		id, k := c.b.replica.Schemas().ToPropose(c.group, id)
-		if k == nil {
-			return
-		}
-		c.mu.Lock()
-		busy := c.pendingSchemas[id]
-		c.pendingSchemas[id] = true
-		c.mu.Unlock()
-		if !busy {
-			// awaitProposals always receives.
-			c.queue <- proposal{future: c.proposeOps(&ledger.SchemaOp{ID: id, Schema: k.Schema}), schema: &id}
+		for _, op := range c.b.replica.Schemas().ToPropose(c.group, id) {
+			c.mu.Lock()
+			busy := c.pendingSchemas[op.ID]
+			c.pendingSchemas[op.ID] = true
+			c.mu.Unlock()
+			if !busy {
+				// awaitProposals always receives.
+				c.queue <- proposal{future: c.proposeOps(op), schema: &op.ID}
+			}
 		}
 	})
 }

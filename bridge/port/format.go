@@ -47,9 +47,22 @@ type RowReader interface {
 	AppendRow(dst, value []byte) ([]byte, error)
 }
 
-// A DecimalReader is a ValueReader whose schema may be only a decimal. Confluent's serializers write that without
-// Avro's length, and so it is read, but Tidewire's publishes had the length until they were refused.
+// A DecimalLength says whether a topic's producers write Avro's length before a decimal that is a whole schema.
+// Confluent's serializers do not, and Apicurio's do. The bytes of 42 with the length are those of 554 without.
+type DecimalLength string
+
+// These are also the names in TIDEWIRE_KAFKA_FORMATS. The empty DecimalLength means that the topic's is unknown.
+const (
+	DecimalWithLength    DecimalLength = "with-length"
+	DecimalWithoutLength DecimalLength = "without-length"
+)
+
+// A DecimalReader is a ValueReader whose schema may be only a decimal. It refuses a value that is valid in both
+// encodings.
 type DecimalReader interface {
+	// ForLength returns a reader that takes ambiguous values to be of one encoding. It returns nil if no value of the
+	// schema is ambiguous.
+	ForLength(DecimalLength) ValueReader
 	// WithoutLength returns the same decimal without its length, in a form that cannot be taken for one with a length.
 	// It returns nil if the schema is not only a decimal, or if the value does not start with its length.
 	WithoutLength(value []byte) []byte

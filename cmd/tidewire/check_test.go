@@ -77,7 +77,7 @@ func TestCheckKafka(t *testing.T) {
 }
 
 func TestCheckShowsWhatAppsGet(t *testing.T) {
-	kafka := kafkatest.Fake(t, kfake.SeedTopics(3, "avro", "long", "empty"))
+	kafka := kafkatest.Fake(t, kfake.SeedTopics(3, "avro", "long", "empty", "ids"))
 	if err := kafkatest.Admin(kafka.Brokers()).CreateTopic(t.Context(), "orders", 3, 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
 		t.Fatal(err)
 	}
@@ -89,6 +89,7 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 	write("orders", `{"id":18}`, `{"op":"c","before":null,"after":{"id":18,"customer":42,"team":[7],"\u001b":"planted"}}`)
 	write("orders", `{"id":19}`, `{"op":"d","before":{"id":19},"after":null}`)
 	write("avro", "1", "\x00\x00\x00\x00\x07\x54")
+	write("ids", "\x00\x00\x00\x00\x08\x02\x2a", `{}`)
 	write("long", "first", `{"old":1}`)
 	for range 1500 {
 		write("long", "middle", `{}`)
@@ -99,6 +100,8 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 		switch {
 		case r.URL.Path == "/schemas/ids/7":
 			fmt.Fprintf(w, `{"schema":%q}`, `{"type":"record","name":"O","fields":[{"name":"customer","type":"int"}]}`)
+		case r.URL.Path == "/schemas/ids/8":
+			fmt.Fprintf(w, `{"schema":%q}`, `{"type":"bytes","logicalType":"decimal","precision":10}`)
 		case strings.HasPrefix(r.URL.Path, "/locked/"):
 			w.WriteHeader(http.StatusUnauthorized)
 		case strings.HasPrefix(r.URL.Path, "/elsewhere/"):
@@ -119,11 +122,17 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 	avro := func(topic, path string) set {
 		return set{"KAFKA_TOPICS": topic, "KAFKA_FORMATS": topic + "=schema", "SUBJECTS": "mine=" + topic + ":${customer}", "SCHEMA_REGISTRY": registry.URL + path}
 	}
+	decimals := func(more string) set {
+		return set{"KAFKA_TOPICS": "ids", "KAFKA_FORMATS": "ids=connect" + more, "SCHEMA_REGISTRY": registry.URL}
+	}
 	for name, tc := range map[string]struct {
 		set  set
 		code int
 		want string
 	}{
+		"an ambiguous decimal":  {decimals(""), exitFaults, "ids/decimal=with-length for Apicurio's"},
+		"with a length":         {decimals(",ids/decimal=with-length"), exitOK, "a subject: /ids/42"},
+		"without a length":      {decimals(",ids/decimal=without-length"), exitOK, "a subject: /ids/554"},
 		"a table":               {table("${team[*]}/${key}", "orders=id|team"), exitOK, "mapping mine rows: 2, unmapped: 1, tombstones: 1 a subject: /mine/7/18 fields: id, team 1 of 2"},
 		"a null":                {table("${customer}/${key}", ""), exitFaults, "1 of 2 rows, the last at offset 0 of partition 1: value.customer is null"},
 		"a null that is meant":  {optional("${customer}"), exitOK, "value.customer is null"},

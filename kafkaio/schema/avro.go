@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
@@ -30,6 +31,8 @@ type avroType struct {
 	precision int
 	byName    map[string]int
 	doc       string // documentation (model_avro.go)
+
+	decimalLength port.DecimalLength // Only ForLength sets it.
 }
 
 type avroField struct {

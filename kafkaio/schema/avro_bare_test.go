@@ -14,26 +14,44 @@ import (
 
 const wholeDecimal = `{"type":"bytes","logicalType":"decimal","precision":10,"scale":0}`
 
-// The ids from 512 to 767 start with what looks like a length of one byte.
-func TestBareDecimalHasNoLength(t *testing.T) {
+// Without a length, the ids from 512 to 767 start with what looks like a length of one byte.
+func TestBareDecimalIsNeverReadAsAnother(t *testing.T) {
 	const ofConnect = `{"type":"bytes","connect.name":"org.apache.kafka.connect.data.Decimal","connect.parameters":{"scale":"0"}}`
 	for _, text := range []string{wholeDecimal, ofConnect} {
-		r := readerOf(t, bridge.Schema{Text: text}).(port.RowReader)
+		r := readerOf(t, bridge.Schema{Text: text})
+		with := r.(port.DecimalReader).ForLength(port.DecimalWithLength)
+		without := r.(port.DecimalReader).ForLength(port.DecimalWithoutLength)
 		for id := -1000; id <= 1000; id++ {
 			digits := []byte{byte(id >> 8), byte(id)}
 			if id == int(int8(id)) {
 				digits = digits[1:]
 			}
-			if got, err := r.AppendRow([]byte("id "), digits); string(got) != fmt.Sprintf(`id "%d"`, id) {
-				t.Fatalf("%s: %d is read as %s, %v", text, id, got, err)
+			check := func(r port.ValueReader, value []byte, isAmbiguous bool) {
+				t.Helper()
+				got, err := r.(port.RowReader).AppendRow([]byte("id "), value)
+				if isAmbiguous && !errors.Is(err, errAmbiguousDecimal) || !isAmbiguous && string(got) != fmt.Sprintf(`id "%d"`, id) {
+					t.Fatalf("%s: %d, written as %x, is read as %s, %v", text, id, value, got, err)
+				}
 			}
+			sized := append([]byte{byte(2 * len(digits))}, digits...)
+			check(without, digits, false)
+			check(with, sized, false)
+			check(r, digits, 512 <= id && id <= 767)
+			check(r, sized, true)
 		}
-		if got, err := r.AppendRow(nil, nil); !errors.Is(err, errNoDigits) {
+		if got, err := r.(port.RowReader).AppendRow(nil, nil); !errors.Is(err, errNoDigits) {
 			t.Errorf("%s: no bytes are read as %s, %v", text, got, err)
 		}
 	}
-	if got, err := readerOf(t, bridge.Schema{Text: bigDecimal}).AppendJSON(nil, []byte("\x04\x0f\xda\x04")); string(got) != `"40.58"` {
-		t.Errorf("a big-decimal is read as %s, %v", got, err)
+	for _, value := range []string{"\x04\x0f\xda\x04", "\x08\x04\x0f\xda\x04"} {
+		if got, err := readerOf(t, bridge.Schema{Text: bigDecimal}).AppendJSON(nil, []byte(value)); string(got) != `"40.58"` {
+			t.Errorf("the big-decimal %x is read as %s, %v", value, got, err)
+		}
+	}
+	for _, text := range []string{bigDecimal, `"bytes"`, `["null",` + wholeDecimal + `]`} {
+		if readerOf(t, bridge.Schema{Text: text}).(port.DecimalReader).ForLength(port.DecimalWithLength) != nil {
+			t.Errorf("%s asks for a setting", text)
+		}
 	}
 }
 

@@ -57,6 +57,16 @@ func (r containedReader) AppendRow(dst, value []byte) ([]byte, error) {
 	return r.AppendJSON(dst, value)
 }
 
+// ForLength implements port.DecimalReader.
+func (r containedReader) ForLength(length port.DecimalLength) port.ValueReader {
+	if decimals, ok := r.ValueReader.(port.DecimalReader); ok {
+		if decided := decimals.ForLength(length); decided != nil {
+			return containedReader{decided}
+		}
+	}
+	return nil
+}
+
 // WithoutLength implements port.DecimalReader.
 func (r containedReader) WithoutLength(value []byte) []byte {
 	if decimals, ok := r.ValueReader.(port.DecimalReader); ok {

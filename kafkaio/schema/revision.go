@@ -36,7 +36,7 @@ func (p *Plain) Revision() port.Revision {
 // Revision implements port.RevisedReader. A decimal may also have only the name that Kafka Connect gives it.
 func (t *avroType) Revision() port.Revision {
 	if t.base == avroBytes && (t.kind != avroBytes || t.connect != nil) {
-		return port.Revision1
+		return port.Revision2
 	}
 	return 0
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-func TestSchemasOfRevision1(t *testing.T) {
+func TestRevisionsOfSchemas(t *testing.T) {
 	const decimal = `{"type":"bytes","logicalType":"decimal","precision":9}`
 	proto := func(fields string) bridge.Schema {
 		return bridge.Schema{Type: "PROTOBUF", Text: `package google.protobuf.test; import "google/protobuf/timestamp.proto";
@@ -19,9 +19,11 @@ func TestSchemasOfRevision1(t *testing.T) {
 			{Text: `"bytes"`}, {Text: `["null",` + decimal + `]`}, {Type: "JSON", Text: `{}`},
 			proto(`optional Timestamp at = 1; repeated M more = 2; map<string, int32> counts = 3;`),
 		},
-		port.Revision1: {
+		port.Revision2: {
 			{Text: decimal}, {Text: `{"type":"bytes","logicalType":"big-decimal"}`},
 			{Text: `{"type":"bytes","connect.name":"org.apache.kafka.connect.data.Decimal","connect.parameters":{"scale":"2"}}`},
+		},
+		port.Revision1: {
 			proto(`repeated Timestamp at = 1;`), proto(`map<string, Duration> took = 1;`), proto(`optional Struct s = 1;`),
 			proto(`optional Any a = 1;`), proto(`extensions 1; extend M { repeated Timestamp at = 1; }`),
 		},

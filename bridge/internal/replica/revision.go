@@ -27,15 +27,18 @@ func (d *Decoder) raiseRevision(to port.Revision) {
 	met.(*port.HighestRevision).Raise(to)
 }
 
-// withRevisions makes a Finder raise the topic's revision to that of each schema that it finds. Values are decoded only
-// when a client reads them, which would be too late for a client that resumes.
-func (d *Decoder) withRevisions(find Finder) Finder {
+// forTopic makes a Finder return each schema with the reader for the topic's settings, and raise the topic's revision
+// to the schema's. Values are decoded only when a client reads them, which would be too late for a client that resumes.
+func (d *Decoder) forTopic(find Finder) Finder {
 	return func(id port.SchemaID, key bool) *KnownSchema {
 		k := find(id, key)
-		if k != nil && d.schemas.readerOf(k, id) != nil && k.revision > 0 {
+		if k == nil || d.schemas.readerOf(k, id) == nil {
+			return k
+		}
+		if k.revision > 0 {
 			d.raiseRevision(k.revision)
 		}
-		return k
+		return d.withDecimalLength(k)
 	}
 }
 

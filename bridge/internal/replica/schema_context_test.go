@@ -1,6 +1,8 @@
 package replica_test
 
 import (
+	"context"
+	"maps"
 	"testing"
 	"testing/synctest"
 
@@ -36,28 +38,98 @@ func TestReplayWithoutRegistryKeepsItsContext(t *testing.T) {
 	})
 }
 
-// Without the registry, a group takes a schema from the other groups, unless they differ about it.
-// The registry's answer corrects that.
-func TestSchemaOfOtherGroupsWithoutRegistry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("Right")
-		f.Gone = true
-		n := r.AddNode(t, k, "n1", WithSchemas(f))
-		n.TopicsChanged(TopicMap("orders", 1, 1))
-		logSchema(n, 1, 1, "A")
-		logSchema(n, 2, 1, "A")
-		logSchema(n, 1, 2, "B")
-		logSchema(n, 2, 2, "Other")
-		n.TakeLead()
-		k.Write(Orders0, "", Written(1, "a"), Written(2, "b"))
-		n.WantShown(Orders0, "A(a)@1,1", Written(2, "b")+"@1,2")
+// contexts is a registry in which the topic invoices has a context of its own.
+type contexts struct{ *SchemaRegistry }
 
-		f.Do(func() { f.Gone = false })
-		schemas := n.Replica.Schemas()
-		scoped := n.Replica.Decoder("orders").Scoped(false, bridge.NumberedSchema(1))
-		Eventually(t, func() bool { return schemas.Knows(scoped) }, func() string { return "the registry is not asked again" })
-		k.Write(Orders0, "", Written(1, "c"))
-		n.WantShownLast(Orders0, "Right(c)@1,3")
+func (c contexts) SchemaIn(ctx context.Context, subject string, id bridge.SchemaID) (bridge.Schema, error) {
+	s, err := c.Schema(ctx, id)
+	if subject == "invoices-value" {
+		s.Text = "Invoice"
+	}
+	return s, err
+}
+
+// While the registry is down, an id that is new to a topic stays unknown, although another topic has it. That holds
+// on each node, in a replay and after a Raft snapshot, whether or not the topics share a Raft group or a context.
+func TestSchemaOfAnotherTopicDoesNotStandIn(t *testing.T) {
+	for _, c := range []struct {
+		other, schema string
+		groups        int
+	}{{"invoices", "Invoice", 1}, {"invoices", "Invoice", 8}, {"returns", "Order", 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			k, r, f, gone := NewKafka(), NewRaft(), NewSchemaRegistry("Order"), NewSchemaRegistry()
+			gone.Gone = true
+			other, topics := bridge.TopicPartition{Topic: c.other}, TopicMap("orders", 1, 1)
+			maps.Copy(topics, TopicMap(c.other, 1, 2))
+			var groups []bridge.GroupID
+			for g := range bridge.GroupID(c.groups) {
+				groups = append(groups, g)
+			}
+			start := func(id bridge.NodeID, f *SchemaRegistry) *Node {
+				n := r.AddNode(t, k, id, func(cfg *bridge.Config) {
+					cfg.Schemas, cfg.SchemaTopics = contexts{f}, map[string]bool{"orders": true, c.other: true}
+					cfg.Groups = c.groups
+				})
+				n.TopicsChanged(topics)
+				return n
+			}
+			n, follower := start("n1", f), start("n2", gone)
+			if isShared := n.Replica.GroupOf(other) == n.Replica.GroupOf(Orders0); isShared != (c.groups == 1) {
+				t.Fatalf("with %d groups, the topics share one: %v", c.groups, isShared)
+			}
+			n.TakeLead(groups...)
+			k.Write(other, "", Written(1, "a"))
+			n.WantShown(other, c.schema+"(a)@1,1")
+
+			f.Do(func() { f.Gone = true })
+			k.Write(Orders0, "", Written(1, "b"))
+			k.Write(other, "", Written(1, "c"))
+			unknown := Written(1, "b") + "@1,1"
+			for _, n := range []*Node{n, follower} {
+				n.WantShown(Orders0, unknown)
+				n.WantShownLast(other, c.schema+"(c)@1,2")
+				got := n.StartReplay(0, 1)
+				if err := <-got.Ended; err != nil || !got.Is([]string{unknown}) {
+					t.Errorf("a replay gives %q, %v", got.Shown, err)
+				}
+			}
+
+			f.Do(func() { f.Gone = false })
+			Eventually(t, func() bool { return answers(n.Replica, 1) }, func() string { return "the registry is not asked again" })
+			k.Write(Orders0, "", Written(1, "d"))
+			follower.WantShown(Orders0, unknown, "Order(d)@1,2")
+			if c.groups > 1 {
+				return
+			}
+
+			// A coordinator that has never reached the registry knows from the Raft snapshot what was confirmed.
+			fresh := r.HeldNode(t, k, "n3", func(cfg *bridge.Config) {
+				cfg.Schemas, cfg.SchemaTopics = gone, map[string]bool{"orders": true, c.other: true}
+			})
+			fresh.TopicsChanged(topics)
+			fresh.Join(n.TakeSnapshot())
+			n.Depose()
+			fresh.TakeLead()
+			k.Write(Orders0, "", Written(1, "e"))
+			fresh.WantShownLast(Orders0, "Order(e)@2,1")
+		})
+	}
+}
+
+// The log of an earlier release has no markers. Its records are decoded as they were, but a new one needs the registry.
+func TestSchemaWithoutAMarker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, f := NewKafka(), NewSchemaRegistry("A")
+		f.Gone = true
+		n := NewRaft().AddNode(t, k, "n1", WithSchemas(f))
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		logSchema(n, 0, 1, "A")
+		if n.Replica.Decoder("orders").InGroup(0)(bridge.NumberedSchema(1), false) == nil {
+			t.Error("the records in the log have lost their schema")
+		}
+		n.TakeLead()
+		k.Write(Orders0, "", Written(1, "a"))
+		n.WantShown(Orders0, Written(1, "a")+"@1,1")
 	})
 }
 

@@ -10,10 +10,42 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// Kafka may have two encodings of a schema that is only a decimal: see port.DecimalReader. The same bytes are 42 in one
-// and 554 in the other, so only the record's headers tell which is meant.
+// Kafka may have two encodings of a schema that is only a decimal: see port.DecimalLength. Tidewire's own publishes
+// have the length, which their headers show. For all other records, only the topic's settings can tell.
 
-// withoutDecimalLengths gives the bare decimals that Tidewire has published the encoding of other producers. A second
+// addDecimalReaders fills byDecimalLength. Only readerOf calls it, once.
+func (k *KnownSchema) addDecimalReaders() {
+	decimals, ok := k.reader.(port.DecimalReader)
+	if !ok || decimals.ForLength(port.DecimalWithLength) == nil {
+		return
+	}
+	k.byDecimalLength = make(map[port.DecimalLength]*KnownSchema)
+	for _, length := range []port.DecimalLength{port.DecimalWithLength, port.DecimalWithoutLength} {
+		decided := &KnownSchema{Schema: k.Schema, revision: k.revision}
+		decided.once.Do(func() { decided.reader = decimals.ForLength(length) })
+		k.byDecimalLength[length] = decided
+	}
+}
+
+// withDecimalLength returns a schema with the reader for the topic's encoding of decimals. If the topic needs that
+// setting and lacks it, a warning is logged at once, because the first ambiguous id may be as late as 512.
+func (d *Decoder) withDecimalLength(k *KnownSchema) *KnownSchema {
+	if k.byDecimalLength == nil {
+		return k
+	}
+	if decided := k.byDecimalLength[d.DecimalLength]; decided != nil {
+		return decided
+	}
+	if _, isLogged := d.schemas.decimals.LoadOrStore(d.topic, true); !isLogged {
+		d.schemas.b.log.Warn().Str("topic", d.topic).Msgf("a schema is only a decimal, so keys and values that are "+
+			"valid both with and without Avro's length are unreadable: in TIDEWIRE_KAFKA_FORMATS, add %s/decimal=%s "+
+			"for Confluent's serializers, or %[1]s/decimal=%[3]s for Apicurio's and for Avro's own encoder",
+			d.topic, port.DecimalWithoutLength, port.DecimalWithLength)
+	}
+	return k
+}
+
+// withoutDecimalLengths gives the bare decimals that Tidewire has published a form that is not ambiguous. A second
 // call changes nothing.
 func (d *Decoder) withoutDecimalLengths(find Finder, records []port.Record) []port.Record {
 	if !d.HasSchemas() {

@@ -15,6 +15,29 @@ import (
 // the form must not change.
 const scopeMark = "\xffsub"
 
+// The id of a marker (see schema_context.go) is a scoped id with one of these in the place of scopeMark.
+const (
+	confirmedMark   = "\xffyes" // The subject's schema is the one that the log has under the number alone.
+	unconfirmedMark = "\xffunk" // The subject's schema was unknown. A confirmation or a scoped schema overrides this.
+)
+
+func hasMark(mark string, id port.SchemaID) bool { return string(id[:len(mark)]) == mark }
+
+func withMark(mark string, id port.SchemaID) port.SchemaID {
+	copy(id[:], mark)
+	return id
+}
+
+func isMarker(id port.SchemaID) bool {
+	return hasMark(confirmedMark, id) || hasMark(unconfirmedMark, id)
+}
+
+// withoutScope returns the numbered id in a scoped id, or in that of a marker.
+func withoutScope(id port.SchemaID) (plain port.SchemaID) {
+	copy(plain[12:], id[12:])
+	return plain
+}
+
 // A schemaScope is the part of a scoped id that stands for the subject.
 type schemaScope [12]byte
 
@@ -45,6 +68,5 @@ func (s *schemaScopes) split(id port.SchemaID) (plain port.SchemaID, subject str
 	if !ok {
 		return id, ""
 	}
-	copy(plain[12:], id[12:])
-	return plain, found.(string)
+	return withoutScope(id), found.(string)
 }

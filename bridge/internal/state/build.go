@@ -178,7 +178,7 @@ func (g *generation) addCatchUpBatch(ctx context.Context, p *partition, batch *r
 func (g *generation) addHistorical(ctx context.Context, source *partition, batch *rowfile.Batch, next port.Offset) {
 	g.detectMispartitioned(source, batch.Records)
 	schemas := g.svc.replica.Schemas()
-	find, cancel := g.decoder.FindOrAsk(ctx, source.Group)
+	find, cancel := g.decoder.FindOrAsk(ctx)
 	defer cancel()
 	// The schemas are tracked before the records are decoded. Otherwise a schema could arrive just after decoding had
 	// failed without it, and would not be recorded as missed.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/bridge/internal/state/rowfile"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/limiter"
@@ -57,7 +56,7 @@ func (m *manifest) setRevision(r port.Revision) {
 
 // findSchemas raises the decoder's revision to that of some schemas, and reports whether all are available.
 func (g *generation) findSchemas(used []schemaUse) (hasAll bool) {
-	find, cancel := g.decoder.FindOrAsk(g.ctx, replica.NoGroup)
+	find, cancel := g.decoder.FindOrAsk(g.ctx)
 	defer cancel()
 	hasAll = true
 	for _, use := range used {

@@ -1,7 +1,5 @@
 package state
 
-import "github.com/tidewire/tidewire/bridge/internal/replica"
-
 // This file handles upgrades from releases up to 4f2380a1, which leave out the Protobuf extensions of a registry's
 // schemas. Keys and subjects are the same in all releases, so the indexes stay valid. But clients may have stored rows
 // without extensions, so they resync if a table uses such a schema. Other tables notice nothing of the upgrade.
@@ -43,7 +41,7 @@ func (g *generation) lackedExtensions(m *manifest) bool {
 	if m.KnowsExtensions || !g.decoder.ShowsExtensions() {
 		return false
 	}
-	find, cancel := g.decoder.FindOrAsk(g.ctx, replica.NoGroup)
+	find, cancel := g.decoder.FindOrAsk(g.ctx)
 	defer cancel()
 	for _, use := range m.Schemas {
 		if !use.Key && g.svc.replica.Schemas().ShowsMore(find(use.ID, false), use.ID) {

@@ -24,7 +24,7 @@ func (s *Service) IsOverShare(ctx context.Context, tp port.TopicPartition, req *
 		// This is checked first, so that only users who are over quota wait for the schema registry.
 		return false
 	}
-	find, cancel := t.decoder.FindOrAsk(ctx, s.replica.GroupOf(tp))
+	find, cancel := t.decoder.FindOrAsk(ctx)
 	defer cancel()
 	record := port.Record{Key: req.Key}
 	if t.decoder.Format.Key != port.Unchanged {

@@ -77,6 +77,7 @@ type Config struct {
 	Patterns       *FormatPatterns // of Formats and SchemaKeys; nil: there are none
 	Records        *RecordFormats  // nil: no format converts records
 	formatEntries  []formatEntry   // all of them, as they were given
+	Decimals       []formatEntry   // These are the entries topic/decimal=, which formatEntries lacks: see DecimalLength.
 	Mappings       []*bridge.Mapping
 	Fields         *fields.Projections    // what clients see of topics and mappings
 	Registry       *schema.RegistryConfig // nil: no topic has schemas

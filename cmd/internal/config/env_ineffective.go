@@ -90,7 +90,7 @@ func isHTTPS(address string) bool {
 // ineffectiveFormats finds formats for topics that clients can neither read nor write. If topics
 // are selected by expressions, only Kafka knows whether a topic exists: see FormatsWithoutTopic.
 func (e *env) ineffectiveFormats(c *Config, i *ineffective) {
-	for _, f := range c.formatEntries {
+	for _, f := range slices.Concat(c.formatEntries, c.Decimals) {
 		mapped := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == f.topic })
 		if !f.isPattern() && !mapped && !c.Topics.Match(f.topic, false) && !c.PublishTopics.Match(f.topic, false) {
 			i.value(e.KafkaFormats.name, f.text, "neither TIDEWIRE_KAFKA_TOPICS nor TIDEWIRE_KAFKA_PUBLISH_TOPICS selects a topic %s. Correct the name", f.topic)

@@ -29,7 +29,7 @@ type formatEntry struct {
 func (f *formatEntry) isPattern() bool { return strings.HasPrefix(f.topic, "/") }
 
 // formatEntries splits the list. An expression may contain commas and equals signs: it ends with
-// the slash before = or before /key=.
+// the slash before =, /key= or /decimal=.
 func formatEntries(list string) (out []formatEntry) {
 	for rest := strings.TrimSpace(list); rest != ""; {
 		end := 0
@@ -56,7 +56,8 @@ func formatEntries(list string) (out []formatEntry) {
 // if there is none.
 func patternEnd(s string) int {
 	for i := 1; i < len(s); i++ {
-		if after := strings.TrimLeft(s[i+1:], " \t"); s[i] == '/' && (strings.HasPrefix(after, "=") || strings.HasPrefix(after, "/key")) {
+		if after := strings.TrimLeft(s[i+1:], " \t"); s[i] == '/' && (strings.HasPrefix(after, "=") || strings.HasPrefix(after, "/key") ||
+			strings.HasPrefix(after, decimalSuffix)) {
 			return i + 1
 		}
 	}
@@ -128,7 +129,7 @@ func (c *Config) Format(topic string) native.Format {
 // FormatsWithoutTopic returns the entries of TIDEWIRE_KAFKA_FORMATS that match none of Kafka's
 // topics, as they were given. It leaves out those that Ineffective has already.
 func (c *Config) FormatsWithoutTopic(topics map[string]bridge.TopicMeta) (entries []string) {
-	for _, f := range c.formatEntries {
+	for _, f := range slices.Concat(c.formatEntries, c.Decimals) {
 		if !f.isPattern() && !c.Topics.Match(f.topic, false) && !c.PublishTopics.Match(f.topic, false) {
 			continue
 		}

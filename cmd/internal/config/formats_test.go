@@ -76,3 +76,28 @@ func TestRecordFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestDecimalLengths(t *testing.T) {
+	setEnv(t, map[string]string{
+		"TIDEWIRE_KAFKA_TOPICS":  "/.*/",
+		"TIDEWIRE_KAFKA_FORMATS": "ids=connect,ids/decimal=Without-Length,/i.{1,3}//decimal=with-length",
+	})
+	c, err := FromEnv()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for topic, want := range map[string]string{"ids": "without-length", "ibs": "with-length", "prices": ""} {
+		if got := c.DecimalLength(topic); string(got) != want {
+			t.Errorf("%s has %q, want %q", topic, got, want)
+		}
+	}
+	if got := c.Records.ValueFormat("ids"); got != "connect" {
+		t.Errorf("the format is %q", got)
+	}
+	for _, formats := range []string{"ids/decimal=avro", "ids/decimal", "ids/decimal/key=with-length"} {
+		setEnv(t, map[string]string{"TIDEWIRE_KAFKA_FORMATS": formats})
+		if _, err := FromEnv(); err == nil || !strings.Contains(err.Error(), "want topic/decimal=without-length") {
+			t.Errorf("%s: %v", formats, err)
+		}
+	}
+}

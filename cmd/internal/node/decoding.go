@@ -24,7 +24,7 @@ func withDecoding(cfg *config.Config, c bridge.Config) (_ bridge.Config, registr
 	if err != nil {
 		return c, nil, err
 	}
-	c.Schemas = registry
+	c.Schemas, c.DecimalLength = registry, cfg.DecimalLength
 	if cfg.Registry.NamedUnions {
 		c.SchemaDialect = "named unions"
 	}

@@ -40,7 +40,7 @@ func TestBareDecimalsOfServicesAndOfOlderReleases(t *testing.T) {
 	} {
 		t.Run("settings", func(t *testing.T) { // The subtest restores the environment.
 			setEnv(t, map[string]string{
-				"TIDEWIRE_KAFKA_TOPICS": topic, "TIDEWIRE_KAFKA_PUBLISH_TOPICS": topic, "TIDEWIRE_KAFKA_FORMATS": formats,
+				"TIDEWIRE_KAFKA_TOPICS": topic, "TIDEWIRE_KAFKA_PUBLISH_TOPICS": topic, "TIDEWIRE_KAFKA_FORMATS": formats + ",eu.ids/decimal=without-length",
 				"TIDEWIRE_SCHEMA_REGISTRY": "http://registry.invalid", "TIDEWIRE_SUBJECTS": "mine+state=eu.ids:all/${key}",
 			})
 			var err error
@@ -83,7 +83,7 @@ func TestBareDecimalsOfServicesAndOfOlderReleases(t *testing.T) {
 		writeAll(42)
 		c := startCluster(t, k, 1, topic, func(cfg *config.Config) {
 			cfg.Registry, cfg.PublishTopics, cfg.SchemaKeys = registry, from.PublishTopics, from.SchemaKeys
-			cfg.Records, cfg.Formats, cfg.Mappings = from.Records, from.Formats, from.Mappings
+			cfg.Records, cfg.Formats, cfg.Mappings, cfg.Decimals = from.Records, from.Formats, from.Mappings, from.Decimals
 		})
 		addr := func(int) string { return c.addr(0) }
 		ofTopic, ofMapping := holdState(t, "/"+topic+"/*", addr), holdState(t, "/mine/all/*", addr)
@@ -110,5 +110,57 @@ func TestBareDecimalsOfServicesAndOfOlderReleases(t *testing.T) {
 	}
 	for name, from := range settings {
 		t.Run(name, func(t *testing.T) { simnet.Bubble(t, func(t *testing.T) { check(t, from, name == "windowed") }) })
+	}
+}
+
+// Apicurio's serializers write the length, so each of their ids has the bytes of another id of Confluent's. Without the
+// setting, only Tidewire's own publish and the id that is valid in one way are readable.
+func TestBareDecimalsWithALength(t *testing.T) {
+	const schemas = "ids=schema,ids/key=schema"
+	var settings []config.Config
+	for _, formats := range []string{schemas, schemas + ",ids/decimal=with-length", "ids=connect", "ids=connect,ids/decimal=with-length"} {
+		t.Run("settings", func(t *testing.T) { // The subtest restores the environment.
+			setEnv(t, map[string]string{
+				"TIDEWIRE_KAFKA_TOPICS": "ids", "TIDEWIRE_KAFKA_FORMATS": formats, "TIDEWIRE_SCHEMA_REGISTRY": "http://registry.invalid",
+			})
+			cfg, err := config.FromEnv()
+			if err != nil {
+				t.Fatal(err)
+			}
+			settings = append(settings, cfg)
+		})
+	}
+	t.Parallel()
+	for _, from := range settings {
+		simnet.Bubble(t, func(t *testing.T) {
+			k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+			k.create(t, "ids", 1, compacted)
+			registry := serveRegistry(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_ = json.NewEncoder(w).Encode(map[string]any{"id": 1, "schema": `{"type":"bytes","logicalType":"decimal","precision":10}`})
+			}))
+			producer, rows := kafkatest.NewProducer(t, k.brokers), map[string]string{}
+			write := func(id int, isReadable bool, decimal []byte, headers ...kgo.RecordHeader) {
+				producer.Produce(&kafkatest.Record{Topic: "ids", Key: decimal, Value: decimal, Headers: headers})
+				if isReadable {
+					rows[fmt.Sprint("/ids/", id)] = fmt.Sprintf(`"%d"`, id)
+				}
+			}
+			writeAll := func(n byte) {
+				hasSetting := from.DecimalLength("ids") != ""
+				write(int(n), hasSetting, written(1, 2, n))
+				write(512+int(n), hasSetting, written(1, 4, 2, n))
+				write(int(n)+1, true, written(1, 2, n+1), kgo.RecordHeader{Key: bridge.HeaderUser, Value: []byte("anna")})
+				write(int(n)+2, true, written(1, n+2))
+			}
+			writeAll(42)
+			c := startCluster(t, k, 1, "ids", func(cfg *config.Config) {
+				cfg.Registry, cfg.SchemaKeys, cfg.Decimals = registry, from.SchemaKeys, from.Decimals
+				cfg.Records, cfg.Formats = from.Records, from.Formats
+			})
+			list := holdState(t, "/ids/*", func(int) string { return c.addr(0) })
+			list.await(rows)
+			writeAll(62)
+			list.await(rows)
+		})
 	}
 }

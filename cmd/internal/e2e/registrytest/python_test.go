@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/kafkaio/schema"
 )
 
@@ -133,6 +134,9 @@ func (c *libraryCase) read(t *testing.T, registry *schema.Registry, written []by
 	reader, err := registry.Reader(s)
 	if err != nil {
 		return nil, err
+	}
+	if decided := reader.(port.DecimalReader).ForLength(port.DecimalWithoutLength); decided != nil {
+		reader = decided // The manual names this setting for Confluent's serializers.
 	}
 	text, err := reader.AppendJSON(nil, written[5:])
 	var got, want any
