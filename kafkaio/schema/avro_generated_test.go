@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/avro"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
@@ -363,6 +364,15 @@ func checkRaw(t *testing.T, r bridge.ValueReader, model *avro.Schema, value []by
 	}
 }
 
+// confluentReader returns the reader for a topic whose bare decimals lack the length, as those of writerFor do.
+func confluentReader(t *testing.T, s bridge.Schema) bridge.ValueReader {
+	r := readerOf(t, s)
+	if decided := r.(port.DecimalReader).ForLength(port.DecimalWithoutLength); decided != nil {
+		return decided
+	}
+	return r
+}
+
 // checkGenerated publishes a value with a schema. The value is refused, or has the same meaning
 // when it is read, and Avro's library can read it too.
 func checkGenerated(t *testing.T, choices []byte) (written bool) {
@@ -380,7 +390,7 @@ func checkGenerated(t *testing.T, choices []byte) (written bool) {
 	if err != nil {
 		t.Fatalf("%s: %v", schema, err)
 	}
-	w, r := writerFor(t, s), readerOf(t, s)
+	w, r := writerFor(t, s), confluentReader(t, s)
 	for n := range min(len(c.left), 12) { // most values are short
 		checkRaw(t, r, model, c.left[:n])
 	}
@@ -398,7 +408,7 @@ func checkGenerated(t *testing.T, choices []byte) (written bool) {
 		t.Fatalf("%s: %s was published and %s is read, %v", schema, published, read, err)
 	}
 	odd, _ := json.Marshal(spoil(decoded(t, schema), map[string]string{}))
-	if again, err := readerOf(t, bridge.Schema{Text: "// by a tool\n" + string(odd)}).AppendJSON(nil, value); err != nil || !bytes.Equal(again, read) {
+	if again, err := confluentReader(t, bridge.Schema{Text: "// by a tool\n" + string(odd)}).AppendJSON(nil, value); err != nil || !bytes.Equal(again, read) {
 		t.Fatalf("%s: %x is read as %s, %v, and with %s as %s", odd, value, again, err, schema, read)
 	}
 	if of.kind == avroBytes {

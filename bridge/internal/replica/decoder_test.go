@@ -35,3 +35,14 @@ func TestDecoderIsResolvedOnceWhileItsTopicExists(t *testing.T) {
 		t.Errorf("the decoder of the deleted topic %s is still cached", topic)
 	}
 }
+
+// Stored lists and caches have this name, so a node reloads them when the setting changes.
+func TestDecimalLengthIsInTheDecodersName(t *testing.T) {
+	b := New(&Config{
+		SchemaTopics:  map[string]bool{"orders": true},
+		DecimalLength: func(string) port.DecimalLength { return port.DecimalWithLength },
+	}, nil)
+	if with, plain := b.Decoder("orders").Name, b.Decoder("prices").Name; with != " decimal=with-length" || plain != "" {
+		t.Errorf("the names are %q, and %q without schemas", with, plain)
+	}
+}

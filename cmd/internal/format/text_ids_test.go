@@ -105,6 +105,38 @@ func TestTextIDsKeepTheirSubjects(t *testing.T) {
 	}
 }
 
+// With the format schema, a node decodes the key and gives it to bridge.KeyText. It does not look at the value.
+func TestTextIDsWithTheFormatSchema(t *testing.T) {
+	schemas := registry{}
+	avro, json := schemas.add(t, "AVRO", `"string"`), schemas.add(t, "JSON", `{}`)
+	for _, id := range textIDs(1) {
+		for _, key := range []string{avro + string(avroBytes([]byte(id))), json + quoted(id)} {
+			schemaID, rest, _ := port.SplitSchema([]byte(key))
+			read, err := schemas.find(schemaID, true).AppendJSON(nil, rest)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, _ := bridge.KeyText(read); string(got) != id {
+				t.Fatalf("%q gets %q", id, got)
+			}
+		}
+	}
+}
+
+// A Protobuf key of a schema file appears as JSON, with the id as a string.
+func TestTextIDsInAProtobufFile(t *testing.T) {
+	topic := New("protobuf:Key", "", false)
+	topic.UseFiles(Files{Key: fileType(t, schemafiles.Protobuf, "Key", "k.proto", `message Key { optional string id = 1; }`)})
+	for _, id := range textIDs(1) {
+		for _, value := range [][]byte{nil, []byte("{}")} {
+			got, err := topic.Convert(unknownTopic, port.Record{Key: protoBytes([]byte(id))(1), Value: value}, nil)
+			if text, _ := textOf(field(got.Key, "id")); err != nil || string(text) != id {
+				t.Fatalf("%q gets %s, %v", id, got.Key, err)
+			}
+		}
+	}
+}
+
 // The revision is 2 exactly if release 0.11.0 may have given the record another subject.
 func TestRevisionOfTextKeys(t *testing.T) {
 	const row = `{"n":1}`

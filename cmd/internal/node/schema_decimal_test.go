@@ -145,8 +145,8 @@ func TestBareDecimalsWithALength(t *testing.T) {
 					rows[fmt.Sprint("/ids/", id)] = fmt.Sprintf(`"%d"`, id)
 				}
 			}
+			hasSetting := from.DecimalLength("ids") != ""
 			writeAll := func(n byte) {
-				hasSetting := from.DecimalLength("ids") != ""
 				write(int(n), hasSetting, written(1, 2, n))
 				write(512+int(n), hasSetting, written(1, 4, 2, n))
 				write(int(n)+1, true, written(1, 2, n+1), kgo.RecordHeader{Key: bridge.HeaderUser, Value: []byte("anna")})
@@ -159,6 +159,9 @@ func TestBareDecimalsWithALength(t *testing.T) {
 			})
 			list := holdState(t, "/ids/*", func(int) string { return c.addr(0) })
 			list.await(rows)
+			list.mu.Lock()
+			list.expectsUnreadable = !hasSetting
+			list.mu.Unlock()
 			writeAll(62)
 			list.await(rows)
 		})
