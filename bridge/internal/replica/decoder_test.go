@@ -3,6 +3,7 @@ package replica
 import (
 	"testing"
 
+	"github.com/tidewire/tidewire/bridge/internal/keyoffsets"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -44,5 +45,31 @@ func TestDecimalLengthIsInTheDecodersName(t *testing.T) {
 	}, nil)
 	if with, plain := b.Decoder("orders").Name, b.Decoder("prices").Name; with != " decimal=with-length" || plain != "" {
 		t.Errorf("the names are %q, and %q without schemas", with, plain)
+	}
+}
+
+// The key index would otherwise have the records of the key 42 under 554 after the setting has changed.
+func TestDecimalLengthRebuildsTheKeyIndex(t *testing.T) {
+	orders := map[string]bool{"orders": true}
+	withFormat := func(f port.RecordFormat) Config {
+		return Config{SchemaTopics: orders, Formats: func(string) *port.RecordFormat { return &f }}
+	}
+	for name, c := range map[string]struct {
+		cfg  Config
+		want int
+	}{
+		"keys with a schema": {Config{SchemaKeys: orders}, 3},
+		"a table":            {withFormat(port.RecordFormat{Name: "connect=connect", Key: port.DecodedBySchema}), 3},
+		"a window":           {withFormat(port.RecordFormat{KeyName: "session:schema", Key: port.DecodedBySchema}), 3},
+		"keys without one":   {withFormat(port.RecordFormat{KeyName: "long", Key: port.Decoded}), 1},
+	} {
+		settings := map[string]bool{}
+		for _, length := range []port.DecimalLength{"", port.DecimalWithLength, port.DecimalWithoutLength, ""} {
+			c.cfg.DecimalLength = func(string) port.DecimalLength { return length }
+			settings[New(&c.cfg, nil).keySettings(keyoffsets.Topic{Name: "orders", Source: "orders"})] = true
+		}
+		if len(settings) != c.want {
+			t.Errorf("%s: the key index has the settings %v, want %d", name, settings, c.want)
+		}
 	}
 }
