@@ -3,6 +3,7 @@ package replica_test
 import (
 	"context"
 	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -116,18 +117,71 @@ func TestSchemaOfAnotherTopicDoesNotStandIn(t *testing.T) {
 	}
 }
 
-// The log of an earlier release has no markers. Its records are decoded as they were, but a new one needs the registry.
+// withOlderCoordinator returns a node whose coordinator proposes no markers. That coordinator proposes no schemas
+// either, so the test applies them.
+func withOlderCoordinator(t *testing.T, r *Raft, k *Kafka, opts ...Option) *Node {
+	older, n := r.AddNode(t, k, "n1"), r.AddNode(t, k, "n2", opts...)
+	older.TopicsChanged(TopicMap("orders", 1, 1))
+	n.TopicsChanged(TopicMap("orders", 1, 1))
+	older.TakeLead()
+	return n
+}
+
+func goneRegistry() *SchemaRegistry {
+	f := NewSchemaRegistry()
+	f.Gone = true
+	return f
+}
+
+// The log of an earlier release has no markers. Its records are decoded as they were, also on a node that copies them
+// from a cache, but a new one needs the registry.
 func TestSchemaWithoutAMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, f := NewKafka(), NewSchemaRegistry("A")
-		f.Gone = true
-		n := NewRaft().AddNode(t, k, "n1", WithSchemas(f))
-		n.TopicsChanged(TopicMap("orders", 1, 1))
+		k, r := NewKafka(), NewRaft()
+		n := withOlderCoordinator(t, r, k, WithSchemas(goneRegistry()))
+		r.Followed = n.LocalCached
 		logSchema(n, 0, 1, "A")
-		if n.Replica.Decoder("orders").InGroup(0)(bridge.NumberedSchema(1), false) == nil {
-			t.Error("the records in the log have lost their schema")
-		}
+		k.Write(Orders0, "", Written(1, "a"))
+		n.WantNext(Orders0, 1)
 		n.TakeLead()
+		k.Write(Orders0, "", Written(1, "b"))
+		n.WantNext(Orders0, 2)
+		want := []string{"A(a)@1,1", Written(1, "b") + "@2,1"}
+		n.AddFollower("n3", WithSchemas(goneRegistry())).WantShown(Orders0, want...) // No frame has been made yet.
+		n.WantShown(Orders0, want...)
+	})
+}
+
+// No coordinator checks the records that a node reads from Kafka again, so the lack of a marker says nothing about them.
+func TestSchemaOfAnotherTopicDoesNotStandInForOldRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, f := NewKafka(), goneRegistry()
+		f.Plain = true
+		n := NewRaft().AddNode(t, k, "n1", WithSchemaKeys(f))
+		n.TopicsChanged(TopicMap("orders", 1, 1))
+		n.TakeLead()
+		k.Write(Orders0, Written(1, ""), "a")
+		want := []string{"GAP:unreadable@1,1"}
+		n.WantShown(Orders0, want...)
+		logSchema(n, 0, 1, `"invoice"`)
+		if got, err := replayedKeys(t, n, At(1, 1)); err != nil || !slices.Equal(got, want) {
+			t.Errorf("a replay gives %q, %v", got, err)
+		}
+	})
+}
+
+// A coordinator collects several partitions' records for one entry, but proposes each schema at once. So a record whose
+// id no log had when it was checked may follow another topic's schema.
+func TestSchemaOfAnotherTopicThatOvertakesARecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := NewKafka()
+		n := withOlderCoordinator(t, NewRaft(), k, WithSchemas(NewSchemaRegistry("Invoice")))
+		schemas, id := n.Replica.Schemas(), n.Replica.Decoder("invoices").Scoped(false, bridge.NumberedSchema(1))
+		_, answered := schemas.Request(id)
+		<-answered
+		for _, op := range schemas.ToPropose(0, id) {
+			schemas.Apply(0, op)
+		}
 		k.Write(Orders0, "", Written(1, "a"))
 		n.WantShown(Orders0, Written(1, "a")+"@1,1")
 	})

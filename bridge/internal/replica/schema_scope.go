@@ -15,7 +15,8 @@ import (
 // the form must not change.
 const scopeMark = "\xffsub"
 
-// The id of a marker (see schema_context.go) is a scoped id with one of these in the place of scopeMark.
+// The id of a marker (see schema_context.go) is a scoped id with one of these in the place of scopeMark. A marker with
+// zeros in the place of the subject's hash holds for all subjects.
 const (
 	confirmedMark   = "\xffyes" // The subject's schema is the one that the log has under the number alone.
 	unconfirmedMark = "\xffunk" // The subject's schema was unknown. A confirmation or a scoped schema overrides this.
