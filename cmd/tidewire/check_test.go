@@ -77,7 +77,7 @@ func TestCheckKafka(t *testing.T) {
 }
 
 func TestCheckShowsWhatAppsGet(t *testing.T) {
-	kafka := kafkatest.Fake(t, kfake.SeedTopics(3, "avro", "long", "empty", "ids"))
+	kafka := kafkatest.Fake(t, kfake.SeedTopics(3, "avro", "long", "empty", "ids", "few"))
 	if err := kafkatest.Admin(kafka.Brokers()).CreateTopic(t.Context(), "orders", 3, 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
 		t.Fatal(err)
 	}
@@ -90,6 +90,7 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 	write("orders", `{"id":19}`, `{"op":"d","before":{"id":19},"after":null}`)
 	write("avro", "1", "\x00\x00\x00\x00\x07\x54")
 	write("ids", "\x00\x00\x00\x00\x08\x02\x2a", `{}`)
+	write("few", "\x00\x00\x00\x00\x08\x2a", `{}`)
 	write("long", "first", `{"old":1}`)
 	for range 1500 {
 		write("long", "middle", `{}`)
@@ -122,17 +123,18 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 	avro := func(topic, path string) set {
 		return set{"KAFKA_TOPICS": topic, "KAFKA_FORMATS": topic + "=schema", "SUBJECTS": "mine=" + topic + ":${customer}", "SCHEMA_REGISTRY": registry.URL + path}
 	}
-	decimals := func(more string) set {
-		return set{"KAFKA_TOPICS": "ids", "KAFKA_FORMATS": "ids=connect" + more, "SCHEMA_REGISTRY": registry.URL}
+	decimals := func(topic, more string) set {
+		return set{"KAFKA_TOPICS": topic, "KAFKA_FORMATS": topic + "=connect" + more, "SCHEMA_REGISTRY": registry.URL}
 	}
 	for name, tc := range map[string]struct {
 		set  set
 		code int
 		want string
 	}{
-		"an ambiguous decimal":  {decimals(""), exitFaults, "ids/decimal=with-length for Apicurio's"},
-		"with a length":         {decimals(",ids/decimal=with-length"), exitOK, "a subject: /ids/42"},
-		"without a length":      {decimals(",ids/decimal=without-length"), exitOK, "a subject: /ids/554"},
+		"an ambiguous decimal":  {decimals("ids", ""), exitFaults, "ids/decimal=with-length for Apicurio's"},
+		"none is ambiguous yet": {decimals("few", ""), exitFaults, "few/decimal=without-length for Confluent's"},
+		"with a length":         {decimals("ids", ",ids/decimal=with-length"), exitOK, "a subject: /ids/42"},
+		"without a length":      {decimals("ids", ",ids/decimal=without-length"), exitOK, "a subject: /ids/554"},
 		"a table":               {table("${team[*]}/${key}", "orders=id|team"), exitOK, "mapping mine rows: 2, unmapped: 1, tombstones: 1 a subject: /mine/7/18 fields: id, team 1 of 2"},
 		"a null":                {table("${customer}/${key}", ""), exitFaults, "1 of 2 rows, the last at offset 0 of partition 1: value.customer is null"},
 		"a null that is meant":  {optional("${customer}"), exitOK, "value.customer is null"},
