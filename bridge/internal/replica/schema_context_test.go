@@ -152,7 +152,7 @@ func TestSchemaWithoutAMarker(t *testing.T) {
 	})
 }
 
-// No coordinator checks the records that a node reads from Kafka again, so the lack of a marker says nothing about them.
+// No coordinator checks the records that a node reads from Kafka again, so the lack of a marker means nothing.
 func TestSchemaOfAnotherTopicDoesNotStandInForOldRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, f := NewKafka(), goneRegistry()
