@@ -1,6 +1,7 @@
 package bridge_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -99,15 +100,43 @@ func TestKeyIndexAfterSchemasWereTurnedOff(t *testing.T) {
 	}
 }
 
+// withFormats names formats of keys and values, which leave the records as they are.
+func withFormats(keys, values string) Option {
+	f := &port.RecordFormat{Name: keys + "=" + values, KeyName: keys, Key: port.Decoded, Value: port.Decoded}
+	f.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
+		return r, nil
+	}
+	return func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return f } }
+}
+
+// Edges keep their rooms during an upgrade, but not where the voter may have given a record another key than they do.
+func TestKeyIndexForAnEdgeOfRevision1(t *testing.T) {
+	for _, c := range []struct {
+		format Option
+		want   port.Coverage
+	}{{func(*bridge.Config) {}, port.Sparse}, {withFormats("k", "v"), port.NotCovered}} {
+		synctest.Test(t, func(t *testing.T) {
+			k, r, tp := NewKafka(), NewRaft(), bridge.TopicPartition{Topic: "by-room"}
+			k.Write(Orders0, "m1", `{"room":"lobby"}`)
+			n := r.AddNode(t, k, "n1", c.format, WithMapping(t, "by-room=orders:${room}"), withKeyIndex(t))
+			leadOrders(n)
+			l, m := ledgerOf(n, tp), n.Replica.Mapping("by-room")
+			epoch := fmt.Sprintf("{%v %v %d 0}", l.Topic(), l.Failover(), l.Head().Epoch)
+			name := map[port.Coverage]string{port.NotCovered: "k=v"}[c.want]
+			identity := fmt.Appendf(nil, `1 "by-room" 0 %s false false %q "orders" %v %v`, epoch, name, m.Fingerprint(), m.Revision())
+			for _, want := range []port.Coverage{c.want, port.Sparse} {
+				found, err := n.LocalKeyOffsets(Context(t), port.OffsetQuery{TP: tp, Key: []byte("other"), To: 1, Identity: identity})
+				if err != nil || found.Coverage != want {
+					t.Errorf("%s: %+v, %v", identity, found, err)
+				}
+				identity[0] = '0' + byte(port.CurrentRevision)
+			}
+		})
+	}
+}
+
 // A new field in a schema of values must not cost a backfill of a topic whose keys stay the same.
 func TestWhichChangesKeepTheKeyIndex(t *testing.T) {
-	format := func(keys, values string) Option {
-		f := &port.RecordFormat{Name: keys + "=" + values, KeyName: keys, Key: port.Decoded, Value: port.Decoded}
-		f.Convert = func(_ port.TopicID, r port.Record, _ func(port.SchemaID, bool) port.ValueReader) (port.Record, error) {
-			return r, nil
-		}
-		return func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return f } }
-	}
 	for _, c := range []struct {
 		keys, values, template string
 		want                   []string
@@ -121,10 +150,10 @@ func TestWhichChangesKeepTheKeyIndex(t *testing.T) {
 			k, r, index := NewKafka(), NewRaft(), withKeyIndexIn(t.TempDir())
 			r.Counts = false
 			k.Write(Orders0, "m1", `{"room":"lobby"}`)
-			leader, before := r.AddNode(t, k, "n1"), r.AddNode(t, k, "n2", format("k1", "v1"), WithMapping(t, "by-room=orders:${room}"), index)
+			leader, before := r.AddNode(t, k, "n1"), r.AddNode(t, k, "n2", withFormats("k1", "v1"), WithMapping(t, "by-room=orders:${room}"), index)
 			leadOrders(leader, before)
 			before.Stop()
-			after := r.HeldNode(t, k, "n2", format(c.keys, c.values), WithMapping(t, "by-room=orders:"+c.template), index)
+			after := r.HeldNode(t, k, "n2", withFormats(c.keys, c.values), WithMapping(t, "by-room=orders:"+c.template), index)
 			after.TopicsChanged(TopicMap("orders", 1, 1))
 			r.Join(t, after, leader)
 			settle()

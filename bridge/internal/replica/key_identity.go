@@ -59,15 +59,11 @@ func (p *Partition) identityAt(revision port.Revision, id epochID) []byte {
 	return b
 }
 
-// hasIdentity reports whether this node can answer for an identity. An edge of an earlier revision misses only records
-// that it would show under a wrong key.
+// hasIdentity reports whether this node can answer for an identity. An edge of Revision1 misses only records that it
+// would show under a wrong key, unless a format converts the keys: it may be right to show 4E+1 as 40.
 func (p *Partition) hasIdentity(identity []byte, id epochID) bool {
-	for revision := port.CurrentRevision; revision >= port.Revision1; revision-- {
-		if bytes.Equal(identity, p.identityAt(revision, id)) {
-			return true
-		}
-	}
-	return false
+	return bytes.Equal(identity, p.identityAt(port.CurrentRevision, id)) ||
+		p.decoder.Format.Key == port.Unchanged && bytes.Equal(identity, p.identityAt(port.Revision1, id))
 }
 
 // mayReplayOtherKeys reports whether a replay may give other keys to records of the Raft log, as they are there and as
