@@ -3,7 +3,6 @@ package replica_test
 import (
 	"context"
 	"maps"
-	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -133,39 +132,47 @@ func goneRegistry() *SchemaRegistry {
 	return f
 }
 
-// The log of an earlier release has no markers. Its records are decoded as they were, also on a node that copies them
-// from a cache, but a new one needs the registry.
+// The log of an earlier release has no markers. A topic keeps the ids that it has used there, also on a node that
+// copies its records from a cache, but an id that is new to it needs the registry.
 func TestSchemaWithoutAMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, r := NewKafka(), NewRaft()
 		n := withOlderCoordinator(t, r, k, WithSchemas(goneRegistry()))
 		r.Followed = n.LocalCached
 		logSchema(n, 0, 1, "A")
+		logSchema(n, 0, 2, "Invoice")
 		k.Write(Orders0, "", Written(1, "a"))
 		n.WantNext(Orders0, 1)
 		n.TakeLead()
-		k.Write(Orders0, "", Written(1, "b"))
-		n.WantNext(Orders0, 2)
-		want := []string{"A(a)@1,1", Written(1, "b") + "@2,1"}
+		k.Write(Orders0, "", Written(2, "b"), Written(1, "c"))
+		n.WantNext(Orders0, 3)
+		want := []string{"A(a)@1,1", Written(2, "b") + "@2,1", "A(c)@2,2"}
 		n.AddFollower("n3", WithSchemas(goneRegistry())).WantShown(Orders0, want...) // No frame has been made yet.
 		n.WantShown(Orders0, want...)
+
+		restarted := r.HeldNode(t, k, "n4", WithSchemas(goneRegistry()))
+		restarted.Join(n.TakeSnapshot())
+		got := restarted.StartReplay(0, 3)
+		if err := <-got.Ended; err != nil || !got.Is(want) {
+			t.Errorf("after a snapshot, a replay gives %q, %v", got.Shown, err)
+		}
 	})
 }
 
-// No coordinator checks the records that a node reads from Kafka again, so the lack of a marker means nothing.
+// No coordinator has checked the records from before the first start, so the lack of a marker means nothing.
 func TestSchemaOfAnotherTopicDoesNotStandInForOldRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, f := NewKafka(), goneRegistry()
-		f.Plain = true
-		n := NewRaft().AddNode(t, k, "n1", WithSchemaKeys(f))
+		k := NewKafka()
+		k.Write(Orders0, "", Written(1, "a"))
+		n := NewRaft().AddNode(t, k, "n1", WithSchemas(goneRegistry()), func(c *bridge.Config) { c.Start = bridge.StartPolicy{} })
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
-		k.Write(Orders0, Written(1, ""), "a")
-		want := []string{"GAP:unreadable@1,1"}
-		n.WantShown(Orders0, want...)
-		logSchema(n, 0, 1, `"invoice"`)
-		if got, err := replayedKeys(t, n, At(1, 1)); err != nil || !slices.Equal(got, want) {
-			t.Errorf("a replay gives %q, %v", got, err)
+		n.WantNext(Orders0, 1)
+		logSchema(n, 0, 1, "Invoice")
+		old := []bridge.Record{{Value: []byte(Written(1, "a"))}}
+		got := n.Replica.Schemas().Decode(t.Context(), n.Replica.StartedPartition(Orders0), bridge.TopicID{}, old)
+		if string(got[0].Value) != Written(1, "a") {
+			t.Errorf("the record is decoded as %q", got[0].Value)
 		}
 	})
 }
