@@ -10,8 +10,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -39,9 +41,13 @@ type Config struct {
 //  3. At most maxAsking questions are sent at the same time, half as many for one user. Others wait,
 //     for at most Config.Timeout. A question that is sent has that time again for its answer.
 //  4. A renewal (auth.Question.Fresh) waits behind at most maxAsking other questions that are no renewals.
+//  5. A question is sent once more, within its time, if a reused connection closes before any answer.
 type Client struct {
-	cfg   Config
-	http  *http.Client
+	cfg  Config
+	http *http.Client
+	// retries opens a connection for each request, because the service may have closed the other idle ones too.
+	retries *http.Client
+
 	turns *limiter.FairSemaphore[string] // one for each question that was sent
 	// firstQuestions has a permit for each question that is no renewal, and holds a turn or waits for one. Otherwise
 	// the permissions of connected clients would expire while their renewals wait behind a crowd.
@@ -83,12 +89,16 @@ func New(cfg Config) *Client {
 	return &Client{
 		cfg: cfg, turns: limiter.NewFairSemaphore[string](maxAsking), answers: make(map[[32]byte]answer),
 		firstQuestions: limiter.NewFairSemaphore[string](maxAsking),
-		http: &http.Client{
-			Transport: httpclient.NewTransport(httpclient.Config{Roots: cfg.Roots, MaxConnections: maxAsking, HandshakeTimeout: cfg.Timeout}),
-			// Follow no redirects: questions and the token are only for this service.
-			CheckRedirect: httpclient.NoRedirects,
-		},
+		http:           newHTTPClient(cfg, false), retries: newHTTPClient(cfg, true),
 	}
+}
+
+// newHTTPClient returns a client that follows no redirects, because questions and the token are only for this service.
+func newHTTPClient(cfg Config, disableKeepAlives bool) *http.Client {
+	transport := httpclient.NewTransport(httpclient.Config{
+		Roots: cfg.Roots, MaxConnections: maxAsking, HandshakeTimeout: cfg.Timeout, DisableKeepAlives: disableKeepAlives,
+	})
+	return &http.Client{Transport: transport, CheckRedirect: httpclient.NoRedirects}
 }
 
 // Close closes the connections. No question may be under way.
@@ -154,16 +164,7 @@ func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.De
 	// and the service would work only for answers that nobody waits for.
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.cfg.URL.String(), bytes.NewReader(body))
-	if err != nil {
-		return auth.Decision{}, errors.New("invalid address")
-	}
-	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("Accept", "application/json")
-	if c.cfg.Token != nil {
-		req.Header.Set("Authorization", "Bearer "+c.cfg.Token())
-	}
-	text, err := httpclient.Fetch(c.http, req, maxAnswer)
+	text, err := c.postWithRetry(ctx, body)
 	if err != nil {
 		return auth.Decision{}, err
 	}
@@ -179,6 +180,33 @@ func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.De
 		d.For = time.Duration(min(max(*a.TTL, shortestTTL.Seconds()), longestTTL.Seconds()) * float64(time.Second))
 	}
 	return d, nil
+}
+
+// postWithRetry returns the body of the service's answer. A healthy service may close an idle connection just as a
+// question is sent on it, and net/http does not retry a POST then.
+func (c *Client) postWithRetry(ctx context.Context, body []byte) ([]byte, error) {
+	var isReused, hasAnswered atomic.Bool
+	text, err := c.post(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn:              func(got httptrace.GotConnInfo) { isReused.Store(got.Reused) },
+		GotFirstResponseByte: func() { hasAnswered.Store(true) },
+	}), c.http, body)
+	if err != nil && ctx.Err() == nil && isReused.Load() && !hasAnswered.Load() {
+		return c.post(ctx, c.retries, body)
+	}
+	return text, err
+}
+
+func (c *Client) post(ctx context.Context, client *http.Client, body []byte) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.cfg.URL.String(), bytes.NewReader(body))
+	if err != nil {
+		return nil, errors.New("invalid address")
+	}
+	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Accept", "application/json")
+	if c.cfg.Token != nil {
+		req.Header.Set("Authorization", "Bearer "+c.cfg.Token())
+	}
+	return httpclient.Fetch(client, req, maxAnswer)
 }
 
 // cached returns a cached answer that still holds. For a subscription it ignores a permission in
