@@ -28,9 +28,6 @@ const (
 	maxQueuedBytes = 64 << 10
 	// maxOpenQuestions limits the questions of a queue. One of them is reserved for the op whose turn it is.
 	maxOpenQuestions = 16
-	// maxEarlyQuestions limits the early questions of all sessions, to half of what a webhook is asked at once.
-	// Otherwise a crowd would queue sixteen times as many, and they would time out.
-	maxEarlyQuestions = 32
 	// maxWriteWait is for how long after its turn a publish can delay the second question of denied ops.
 	maxWriteWait = time.Second
 )
@@ -88,6 +85,7 @@ func (s *session) submit(op *queuedOp) {
 	op.queue = s.queue
 	if actionOf(&op.Request) != "" {
 		s.queue.checkEarly(op)
+		s.srv.deciderLoad.addWaiting(1)
 	}
 	s.queue.add(op)
 }
@@ -176,6 +174,9 @@ func (q *opQueue) run(cancel context.CancelFunc) {
 			q.s.perform(&cpu, op)
 		}
 		cpu.drop()
+		if actionOf(&op.Request) != "" {
+			q.s.srv.deciderLoad.addWaiting(-1)
+		}
 		q.mu.Lock()
 		q.ops = slices.Delete(q.ops, 0, 1)
 		q.bytes -= op.size
@@ -195,12 +196,12 @@ func (q *opQueue) askEarly() {
 			continue
 		}
 		hasRoom := len(q.open) < maxOpenQuestions-1 && ctx.Err() == nil
-		if !hasRoom || !srv.earlyQuestions.Acquire(1, maxEarlyQuestions) {
+		if !hasRoom || !srv.deciderLoad.acquireEarly() {
 			return
 		}
 		asked, by := q.openQuestion(op), op.By
 		srv.crew.Go(func() {
-			q.ask(ctx, asked, by, func() { srv.earlyQuestions.Release(1) })
+			q.ask(ctx, asked, by, srv.deciderLoad.releaseEarly)
 		})
 	}
 }

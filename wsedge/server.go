@@ -178,10 +178,9 @@ type Server struct {
 	removals *removals.Log // the keys that Config.Tables has lost; nil without tables
 	removed  chan struct{} // has one slot, and wakes recheckSessions
 
-	askers         limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
-	earlyQuestions limiter.Slots // See opQueue.
-	questions      atomic.Int64  // that the Decider has not answered yet
-	leaving        atomic.Bool   // see PrepareDrain
+	askers      limiter.Slots // goroutines that ask the Decider in addition to the sessions' own
+	deciderLoad deciderLoad
+	leaving     atomic.Bool // see PrepareDrain
 
 	mu         sync.Mutex
 	sessions   map[*session]bool
@@ -205,7 +204,7 @@ func New(cfg Config) (*Server, error) {
 		removed:  make(chan struct{}, 1),
 	}
 	if cfg.Decider != nil {
-		srv.cfg.Decider = countedDecider{cfg.Decider, &srv.questions}
+		srv.cfg.Decider = countedDecider{cfg.Decider, &srv.deciderLoad}
 	}
 	srv.schedule.half = max(cfg.Heartbeat, minPulse).Milliseconds() / 2
 	if cfg.Tables != nil {

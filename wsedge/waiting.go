@@ -1,12 +1,6 @@
 package wsedge
 
-import (
-	"context"
-	"sync/atomic"
-
-	"github.com/tidewire/tidewire/internal/sched"
-	"github.com/tidewire/tidewire/wsedge/auth"
-)
+import "github.com/tidewire/tidewire/internal/sched"
 
 // This file tells operators how many clients wait, and for what.
 
@@ -20,7 +14,7 @@ func (srv *Server) waitingFor() map[string]func() int64 {
 		"request":      in(sched.Request),
 		"token":        in(sched.Token),
 		"subscription": func() int64 { return srv.cpu.Waiting(sched.FirstOps) + srv.cpu.Waiting(sched.Subscription) },
-		"webhook":      srv.questions.Load,
+		"webhook":      srv.deciderLoad.questions.Load,
 	}
 }
 
@@ -32,16 +26,4 @@ func (srv *Server) Waiting() map[string]int64 {
 		waiting[what] = count()
 	}
 	return waiting
-}
-
-// A countedDecider counts the questions that are not answered yet.
-type countedDecider struct {
-	auth.Decider
-	questions *atomic.Int64
-}
-
-func (d countedDecider) Decide(ctx context.Context, q auth.Question) (auth.Decision, error) {
-	d.questions.Add(1)
-	defer d.questions.Add(-1)
-	return d.Decider.Decide(ctx, q)
 }

@@ -10,7 +10,8 @@ import (
 // after the client's rights were checked. If the token has no claim about rights, it decides alone.
 type Decider interface {
 	// Decide answers within its own time limit, or when ctx ends. An error means that there is no
-	// answer now, which counts as a refusal. Any goroutine may call it.
+	// answer now, which counts as a refusal. After a timeout it wraps a net.Error that says so, such as
+	// context.DeadlineExceeded. Any goroutine may call it.
 	Decide(ctx context.Context, q Question) (Decision, error)
 }
 

@@ -1,0 +1,73 @@
+package wsedge
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/tidewire/tidewire/internal/limiter"
+	"github.com/tidewire/tidewire/wsedge/auth"
+)
+
+// maxEarlyQuestions limits the early questions of all sessions, to half of what a webhook is asked at once.
+// Otherwise a crowd would queue sixteen times as many, and they would time out.
+const maxEarlyQuestions = 32
+
+// A deciderLoad counts what waits for the Decider on all routes, and admits the early questions of opQueues.
+//
+// After a timeout it admits none until no op waits. A webhook with few workers still works on the questions that have
+// timed out, so early questions for the clients' retries would keep it overloaded.
+type deciderLoad struct {
+	questions atomic.Int64 // The Decider has not answered these yet.
+	early     limiter.Slots
+
+	mu sync.Mutex
+	// waiting counts the queued ops that need a permission, and the open questions other than renewals. Questions alone
+	// would not do, because a queue has none open between two ops.
+	waiting     int
+	hasTimedOut bool // A question has timed out since waiting was zero.
+}
+
+// acquireEarly reports whether an early question may start. If so, releaseEarly must follow.
+func (l *deciderLoad) acquireEarly() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.hasTimedOut && l.early.Acquire(1, maxEarlyQuestions)
+}
+
+func (l *deciderLoad) releaseEarly() { l.early.Release(1) }
+
+func (l *deciderLoad) addWaiting(n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waiting += n
+	l.hasTimedOut = l.hasTimedOut && l.waiting > 0
+}
+
+func (l *deciderLoad) noteTimeout() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hasTimedOut = l.waiting > 0
+}
+
+// A countedDecider reports its questions and their timeouts to a deciderLoad.
+type countedDecider struct {
+	auth.Decider
+	load *deciderLoad
+}
+
+func (d countedDecider) Decide(ctx context.Context, q auth.Question) (auth.Decision, error) {
+	d.load.questions.Add(1)
+	defer d.load.questions.Add(-1)
+	if !q.Fresh { // No op waits for a renewal, and a busy node always has some open.
+		d.load.addWaiting(1)
+		defer d.load.addWaiting(-1)
+	}
+	decision, err := d.Decider.Decide(ctx, q)
+	if cause, ok := errors.AsType[net.Error](err); ok && cause.Timeout() {
+		d.load.noteTimeout()
+	}
+	return decision, err
+}
