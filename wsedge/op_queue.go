@@ -73,6 +73,8 @@ type question struct {
 
 // submit carries out an op, now or after those before it. Only the reader calls it.
 func (s *session) submit(op *queuedOp) {
+	s.srv.delivery.NoteArrival(&op.Op)
+	op.size += op.Arrival.Size()
 	if s.srv.cfg.Decider == nil || changesToken(&op.Op) {
 		s.queue.drain()
 		s.perform(&s.cpu, op)

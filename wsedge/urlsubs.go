@@ -28,6 +28,16 @@ func (s *session) greet(asked *httpapi.URLSubs) {
 	}
 	if len(asked.Ops) > 0 {
 		s.fromURL = &urlSubs{waiting: asked.Ops}
+		if !s.mustAuthenticate() { // The client may act on the welcome before its subs are carried out.
+			s.noteArrivals(asked.Ops)
+		}
+	}
+}
+
+// noteArrivals is for the subs of a URL, which arrive together although each may wait for those before it.
+func (s *session) noteArrivals(ops []rights.Request) {
+	for i := range ops {
+		s.srv.delivery.NoteArrival(&ops[i].Op)
 	}
 }
 
@@ -39,6 +49,7 @@ func (s *session) subscribeFromURL() {
 	}
 	ops := u.waiting
 	u.waiting = nil
+	s.noteArrivals(ops)
 	for _, op := range ops {
 		s.awaitRoom(&s.cpu)
 		if s.isClosing() {
@@ -48,6 +59,7 @@ func (s *session) subscribeFromURL() {
 			if oe == nil {
 				u.started = append(u.started, op.Text)
 			} else if oe.Code == protocol.CodeUnauthenticated {
+				op.Arrival = nil // The sub arrives again with the token.
 				u.waiting = append(u.waiting, op)
 			}
 		}})

@@ -24,6 +24,9 @@ type Opening struct {
 // HasRows reports whether the subscription is a list that is known to start with rows.
 func (o *Opening) HasRows() bool { return o.found.Rows > 0 }
 
+// NoteArrival notes where a sub's `history` or `last` counts back from. Call it before the op waits for anything.
+func (svc *Service) NoteArrival(op *protocol.Op) { svc.past.NoteArrival(op) }
+
 // Locate finds where a subscription starts. That may take until ctx ends.
 func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *protocol.Error) {
 	if mayBePending(op) && svc.isAwaited(op.Subject.Topic) {

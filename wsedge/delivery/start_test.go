@@ -44,3 +44,29 @@ func TestRecordDuringTheStartOfAHistoryIsSent(t *testing.T) {
 		})
 	}
 }
+
+// A record that is newer than the history leaves the cache before the subscription begins, so it must be replayed.
+func TestEvictionDuringTheStartOfAHistorySkipsNoNewRecord(t *testing.T) {
+	r := newRoom(t)
+	r.put("k")
+	r.put("k")
+	searchedTo := r.head
+	op := protocol.Op{Kind: protocol.OpSub, Text: "/t/k", History: 1}
+	op.Subject, _ = protocol.ParseSubject(op.Text)
+	opening, oe := r.svc.Locate(t.Context(), &op)
+	if oe != nil {
+		t.Fatal(oe)
+	}
+	r.put("k")
+	r.log.Reset(r.head)
+	sub, oe := r.client().Subscribe(&op, opening)
+	if oe != nil {
+		t.Fatal(oe)
+	}
+	until(t, "the replay", func() bool { return r.svc.replaying.Load() == 1 })
+	sub.s.mu.Lock()
+	defer sub.s.mu.Unlock()
+	if at := (*sub.cursors.Load())[0].pos; at != searchedTo {
+		t.Errorf("the replay starts after %v, but the history ends at %v", at, searchedTo)
+	}
+}

@@ -189,6 +189,11 @@ func (*Node) HasSkippedStart(bridge.TopicPartition) bool            { return fal
 func (*Node) HasReadSince(bridge.TopicPartition, int64) bool        { return true }
 func (*Node) SourceTopic(topic string) (string, bool)               { return topic, false }
 
+// KnownEnd returns the head of the cache.
+func (n *Node) KnownEnd(tp bridge.TopicPartition) (bridge.Position, bool) {
+	return n.Store.Log(tp.Topic, tp.Partition).Bounds().Head, true
+}
+
 // UnappliedWrites finds none, unless the test has set OnUnapplied.
 func (n *Node) UnappliedWrites(topic string, key []byte, _ bool) func(context.Context) bool {
 	if n.OnUnapplied == nil {

@@ -58,9 +58,16 @@ const (
 // The caller holds cpu, which Newest yields from time to time.
 func Newest(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, logs []*cache.Log) []Part {
 	parts := make([]Part, len(logs))
-	cached := 0
 	for i, l := range logs {
 		parts[i] = Part{Log: l, Bounds: l.Bounds()}
+	}
+	return NewestWithin(cpu, s, f, n, parts)
+}
+
+// NewestWithin is Newest for parts whose Log and Bounds are set. It ignores the records from Bounds.End on.
+func NewestWithin(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, parts []Part) []Part {
+	cached := 0
+	for i := range parts {
 		cached += int(parts[i].Bounds.End - parts[i].Bounds.Start)
 	}
 	if n < 0 || n > 0 && n >= cached {

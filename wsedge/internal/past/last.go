@@ -138,7 +138,7 @@ func (svc *Service) otherPartitions(op *protocol.Op, view bridge.TopicView) (oth
 	return others
 }
 
-// openTails puts a tail at the op's vector, or else at the end of each partition that may have records of the key.
+// openTails puts a tail at the op's vector, or else where each partition that may have the key ended at its arrival.
 func (s *keySearch) openTails(ctx context.Context, view bridge.TopicView) error {
 	own := protocol.PartitionsOf(&s.op.Subject, view)
 	if s.op.Resumed {
@@ -161,9 +161,8 @@ func (s *keySearch) openTails(ctx context.Context, view bridge.TopicView) error 
 
 func (s *keySearch) addTail(partition int32, isOther bool) *keyTail {
 	t := &keyTail{search: s, log: s.svc.Cache.Log(s.op.Subject.Topic, partition), isOther: isOther}
-	head := t.log.Bounds().Head
-	t.epoch = head.Epoch
-	t.moveTo(head)
+	t.epoch = HeadEpoch(t.log)
+	t.moveTo(endAtArrival(s.op, t.log))
 	s.tails = append(s.tails, t)
 	if isOther {
 		s.others++

@@ -24,7 +24,7 @@ type Start struct {
 	Log       *cache.Log
 	From      StartKind
 	Index     cache.Index        // for FromHistory and FromIndex; 0: everything that is cached
-	Pos       bridge.Position    // for FromIndex, FromReplay: the client has all up to here
+	Pos       bridge.Position    // The client needs all records after this position. For FromHistory it may be zero.
 	How       *bridge.Resolution // for FromReplay; nil: the replay asks
 	List      List               // for FromReplay with state
 
@@ -180,24 +180,7 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 		o.Starts = append(o.Starts, st)
 	}
 	if op.History != 0 {
-		logs := make([]*cache.Log, len(fresh))
-		for k, i := range fresh {
-			logs[k] = o.Starts[i].Log
-		}
-		cpu := svc.cpu.Permit(sched.Subscription, sched.User(rights.UserIn(ctx)))
-		cpu.Await(ctx)
-		parts := history.Newest(cpu, &op.Subject, op.Filter, op.History, logs)
-		cpu.Release()
-		op.Warnings.Add(history.Warning(parts))
-		for k, part := range parts {
-			switch st := &o.Starts[fresh[k]]; {
-			case part.Found:
-				st.From, st.Index = FromHistory, part.From
-			case st.From == FromHead:
-				// Subscribe reads the head later. A record that arrives until then would be neither in the history nor live.
-				st.From, st.Index = FromHistory, part.Bounds.End
-			}
-		}
+		svc.addHistory(ctx, op, o, fresh)
 	}
 	for i := range o.Starts {
 		o.Starts[i].skipQuiet(&op.Subject)
@@ -215,6 +198,32 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 		return nil, &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "records after this position are missing: load the state again"}
 	}
 	return o, nil
+}
+
+// addHistory moves some starts, given by their indexes, back to the op's arrival, and from there to its history.
+func (svc *Service) addHistory(ctx context.Context, op *protocol.Op, o *Opening, fresh []int) {
+	cpu := svc.cpu.Permit(sched.Subscription, sched.User(rights.UserIn(ctx)))
+	defer cpu.Release()
+	cpu.Await(ctx)
+	parts := make([]history.Part, len(fresh))
+	for k, i := range fresh {
+		st := &o.Starts[i]
+		st.Pos = endAtArrival(op, st.Log)
+		st.seek(st.Pos, nil)
+		bounds := st.Log.Bounds()
+		bounds.End = bounds.Start
+		if st.From == FromIndex {
+			bounds.End = max(bounds.Start, st.Index)
+		}
+		parts[k] = history.Part{Log: st.Log, Bounds: bounds}
+	}
+	parts = history.NewestWithin(cpu, &op.Subject, op.Filter, op.History, parts)
+	op.Warnings.Add(history.Warning(parts))
+	for k, part := range parts {
+		if st := &o.Starts[fresh[k]]; part.Found && st.From == FromIndex {
+			st.From, st.Index = FromHistory, part.From
+		}
+	}
 }
 
 // PartitionsOf lists the partitions of a subscription, the key's own first: those that may have

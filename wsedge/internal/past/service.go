@@ -76,6 +76,9 @@ type Backend interface {
 	// BeforeMisplacedKeys reports whether one of those partitions has keys that murmur2 does not explain, and so may have
 	// any key. at is a position before the first of them, or nil if the node knows none.
 	BeforeMisplacedKeys(tp bridge.TopicPartition) (at *bridge.Position, hasMisplaced bool)
+	// KnownEnd returns, without waiting, the position of the last record that the node has applied or acknowledged. ok
+	// is false if the cluster does not read the partition yet.
+	KnownEnd(tp bridge.TopicPartition) (end bridge.Position, ok bool)
 	// Resolve returns how to continue after the position at. An error is a
 	// *bridge.UnavailableError.
 	Resolve(ctx context.Context, tp bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error)
