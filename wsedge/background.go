@@ -42,6 +42,9 @@ type backgroundRead struct {
 	subject protocol.Subject
 	// precedesPubs is set for a sub whose start is not fixed yet, so that it could miss a later publish.
 	precedesPubs bool
+	// unsubscribed is the op's Unsubscribed. An unsub must not cancel the read instead, because the clients send a sub
+	// and an unsub together to learn a vector from `subbed`.
+	unsubscribed chan struct{}
 	cancel       context.CancelFunc
 	done         chan struct{}
 }
@@ -67,9 +70,10 @@ func (s *session) startRead(cpu *sched.Permit, op *rights.Request) (isInBackgrou
 	}
 	s.awaitRoomForRead(cpu, kind)
 	ctx, cancel := context.WithCancel(s.srv.crew.Context)
-	done := make(chan struct{})
+	done, unsubscribed := make(chan struct{}), make(chan struct{})
+	op.Unsubscribed = unsubscribed
 	s.backgroundReads = append(s.backgroundReads, backgroundRead{
-		kind: kind, text: op.Text, subject: op.Subject, cancel: cancel, done: done,
+		kind: kind, text: op.Text, subject: op.Subject, unsubscribed: unsubscribed, cancel: cancel, done: done,
 		precedesPubs: op.Kind == protocol.OpSub && !op.StartTime.IsSet(),
 	})
 	go func(op rights.Request) {
@@ -110,6 +114,9 @@ func (s *session) awaitRoomForRead(cpu *sched.Permit, kind readKind) {
 func (s *session) awaitBackgroundReads(cpu *sched.Permit, op *protocol.Op) {
 	s.backgroundReads = slices.DeleteFunc(s.backgroundReads, func(r backgroundRead) bool {
 		isSameSub := (op.Kind == protocol.OpSub || op.Kind == protocol.OpUnsub) && op.Text == r.text && r.kind != sdkHistory
+		if isSameSub && op.Kind == protocol.OpUnsub {
+			close(r.unsubscribed)
+		}
 		if isSameSub || changesToken(op) {
 			cpu.Release()
 			<-r.done

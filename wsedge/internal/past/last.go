@@ -30,8 +30,6 @@ const (
 	spareFetches = 100
 	// After searchTime a search ends with what it has, which leaves time to answer before the op's timeout.
 	searchTime = 5 * time.Second
-	// backfillWait is how long a search waits for the index to cover its records.
-	backfillWait = 3 * time.Second
 )
 
 // stoppedBecause has the end of the warning for each reason why a search stops.
@@ -100,7 +98,7 @@ type keySearch struct {
 	isFull            bool     // The search has ended because no more records fit.
 
 	asked            time.Time // The wait for the backfill counts from here, so that a crowd's waits do not add up.
-	began            time.Time // The search has got its permit then.
+	began            time.Time // The search has first got its permit then.
 	fetchesLeft      atomic.Int64
 	endSearch        func() // This and endLarge release permits, and are nil without them.
 	endLarge         func()
@@ -171,13 +169,7 @@ func (s *keySearch) addTail(partition int32, isOther bool) *keyTail {
 }
 
 func (s *keySearch) run(ctx context.Context, view bridge.TopicView) error {
-	defer func() {
-		for _, release := range []func(){s.endLarge, s.endSearch} {
-			if release != nil {
-				release()
-			}
-		}
-	}()
+	defer s.releasePermits()
 	if err := s.openTails(ctx, view); err != nil {
 		return err
 	}
@@ -246,18 +238,35 @@ func (s *keySearch) load(ctx context.Context, isOther bool) error {
 	if len(empty) == 0 {
 		return nil
 	}
-	if err := s.acquirePermit(ctx); err != nil {
-		return err
-	}
-	return waitctx.ForEach(ctx, len(empty), searchPartitions, func(ctx context.Context, i int) error { return empty[i].loadStored(ctx) })
+	return s.loadStored(ctx, empty)
 }
 
 func (s *keySearch) acquirePermit(ctx context.Context) (err error) {
 	if s.endSearch == nil {
 		s.endSearch, err = s.svc.searches.Acquire(ctx, s.who, nil)
+	}
+	if s.began.IsZero() {
 		s.began = time.Now()
 	}
 	return err
+}
+
+// acquireLargePermit acquires both permits. All searches take them in this order, so they cannot deadlock.
+func (s *keySearch) acquireLargePermit(ctx context.Context) error {
+	err := s.acquirePermit(ctx)
+	if err == nil {
+		s.endLarge, err = s.svc.largeHistories.Acquire(ctx, s.who, nil)
+	}
+	return err
+}
+
+func (s *keySearch) releasePermits() {
+	for _, release := range []func(){s.endLarge, s.endSearch} {
+		if release != nil {
+			release()
+		}
+	}
+	s.endLarge, s.endSearch = nil, nil
 }
 
 // take moves a tail's newest record into the result, unless that has no room for it.
@@ -269,10 +278,7 @@ func (s *keySearch) take(ctx context.Context, t *keyTail) (err error) {
 		return nil
 	}
 	if s.endLarge == nil && (s.takenBytes > largeHistoryBytes || s.needsLargePermit.Load()) {
-		err = s.acquirePermit(ctx) // All searches take the two permits in this order, so they cannot deadlock.
-		if err == nil {
-			s.endLarge, err = s.svc.largeHistories.Acquire(ctx, s.who, nil)
-		}
+		err = s.acquireLargePermit(ctx)
 	}
 	if s.keepsFrames {
 		s.frames = append(s.frames, slices.Clone(r.frame)) // A cached frame would keep its whole segment in memory.

@@ -5,12 +5,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
-	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // A keyTail reads a key's records in one partition backwards, in steps: from the cache, and then from Kafka at the
@@ -149,20 +147,12 @@ func (t *keyTail) loadCached() {
 
 // loadStored makes steps before the cache until the tail has a record or stops.
 func (t *keyTail) loadStored(ctx context.Context) error {
-	s := t.search
-	for pause := 10 * time.Millisecond; t.needsRecords(); {
+	for t.needsRecords() {
 		err := t.nextStep(ctx)
 		if errors.Is(err, errSearchEnds) {
 			t.stop(port.LastFetches)
 		} else if err != nil {
 			return err
-		}
-		left := backfillWait - time.Since(s.asked)
-		if t.limited == port.LastBackfilling && left > 0 {
-			if err := mono.Sleep(ctx, min(pause, left)); err != nil {
-				return err
-			}
-			t.isStopped, t.limited, pause = false, "", min(2*pause, backfillWait/10)
 		}
 	}
 	return nil

@@ -1,0 +1,86 @@
+package past
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/waitctx"
+)
+
+// This file lets a search wait until the index of keys covers its records. It holds no permit meanwhile, because
+// searches that the index can answer would wait too.
+
+const (
+	// backfillWait is how long a search waits for the index to cover its records.
+	backfillWait = 3 * time.Second
+	// The pause between two questions to the index doubles from minBackfillPause to maxBackfillPause.
+	minBackfillPause, maxBackfillPause = 10 * time.Millisecond, backfillWait / 10
+)
+
+// loadStored gives tails their next records from before the cache. Those that need a backfill try again until the
+// search stops waiting, and then stay stopped.
+func (s *keySearch) loadStored(ctx context.Context, tails []*keyTail) error {
+	if err := s.acquirePermit(ctx); err != nil {
+		return err
+	}
+	for pause := minBackfillPause; ; pause = min(2*pause, maxBackfillPause) {
+		err := waitctx.ForEach(ctx, len(tails), searchPartitions, func(ctx context.Context, i int) error { return tails[i].loadStored(ctx) })
+		if err != nil {
+			return err
+		}
+		tails = slices.DeleteFunc(tails, func(t *keyTail) bool { return t.limited != port.LastBackfilling })
+		if len(tails) == 0 {
+			return nil
+		}
+		if !s.pauseWithoutPermits(ctx, pause) {
+			return ctx.Err()
+		}
+		for _, t := range tails {
+			t.isStopped, t.limited = false, ""
+		}
+	}
+}
+
+// pauseWithoutPermits reports whether the search has paused and got its permits back. If not, its wait is over.
+func (s *keySearch) pauseWithoutPermits(ctx context.Context, pause time.Duration) bool {
+	deadline := s.asked.Add(backfillWait)
+	left := time.Until(deadline)
+	if left <= 0 {
+		return false
+	}
+	// The permits limit the memory of searches, so the node's limit for clients must stand in for them.
+	if held := s.heldBytes(); held > 0 {
+		if s.svc.Limits.Reserve(noWait, held) != nil {
+			return false
+		}
+		defer s.svc.Limits.Held.Add(-held)
+	}
+	wasLarge := s.endLarge != nil
+	s.releasePermits()
+	select {
+	case <-time.After(min(pause, left)):
+	case <-s.op.Unsubscribed:
+		return false
+	case <-ctx.Done():
+		return false
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline) // A free permit is granted also after the deadline.
+	defer cancel()
+	if wasLarge {
+		return s.acquireLargePermit(ctx) == nil
+	}
+	return s.acquirePermit(ctx) == nil
+}
+
+// heldBytes returns about how much memory the records take that the search has found.
+func (s *keySearch) heldBytes() int64 {
+	n := s.takenBytes
+	for _, t := range s.tails {
+		for _, r := range t.records {
+			n += len(r.frame) + recordBytes
+		}
+	}
+	return int64(n)
+}
