@@ -1,0 +1,44 @@
+package past
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/wsedge/protocol"
+)
+
+// backfilledPartition has a second partition, which the index of keys does not cover yet.
+type backfilledPartition struct{ oneTopic }
+
+func (backfilledPartition) Topic(string) (bridge.TopicView, bool) {
+	return bridge.TopicView{Partitions: 2, Exposed: true, Scattered: true}, true
+}
+
+func (backfilledPartition) Earlier(_ context.Context, tp bridge.TopicPartition, _ []byte, at bridge.Position, _ int) (port.Earlier, error) {
+	if tp.Partition == 1 {
+		return port.Earlier{From: at, Stops: true, Limited: port.LastBackfilling}, nil
+	}
+	return port.Earlier{From: at, Stops: true}, nil
+}
+
+// The second partition may have newer records than the first, which a later page would deliver out of order.
+func TestEarlierPageTakesNothingWhileAPartitionIsBackfilled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRoom(t)
+		r.svc.Backend = backfilledPartition{}
+		r.put("k")
+		r.svc.Cache.Log("t", 1).Reset(positionBefore(5))
+		subject, _ := protocol.ParseSubject("/t/k")
+		before := protocol.Vector{{Partition: 0, Position: r.head}, {Partition: 1, Position: positionBefore(5)}}
+		page, oe := r.svc.LastPage(t.Context(), &protocol.Op{Subject: subject, Last: 5, Resume: before, Resumed: true})
+		if oe != nil {
+			t.Fatal(oe)
+		}
+		if len(page.Frames) > 0 || !page.More || page.Limited != port.LastBackfilling || len(page.Before) != 2 || page.Before[0] != before[0] {
+			t.Errorf("the page is %+v", page)
+		}
+	})
+}
