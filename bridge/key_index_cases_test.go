@@ -58,27 +58,6 @@ func TestKeyIndexAfterSchemasWereTurnedOn(t *testing.T) {
 	})
 }
 
-// A registry that was there for the backfill may be gone for a replay. One gap then stands for several records.
-func TestRecordsBeforeAGapAnnounceIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		k, r := NewKafka(), NewRaft()
-		for _, key := range []string{Written(9, "mine"), "plain", Written(9, "other")} {
-			k.Write(Orders0, key, "v")
-		}
-		n := r.AddNode(t, k, "n1", WithSchemaKeys(NewSchemaRegistry()))
-		leadOrders(n)
-		err := n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
-			if run.At != At(1, 2) || run.GapAhead != At(1, 3) {
-				t.Errorf("the first run is %+v", run)
-			}
-			return bridge.ErrStop
-		})
-		if err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 // A voter that has just restarted may be behind its edges. If it said that it has no index, their clients would stop
 // scrolling back for good.
 func TestAVoterThatIsBehindWillCoverTheRange(t *testing.T) {

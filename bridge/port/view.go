@@ -77,9 +77,8 @@ type Replayed struct {
 	Records []ReplayedRecord
 	At      Position
 	// Gap is set if records before At cannot be delivered, and says why. There are no Records then.
+	// It comes before any record that follows one of them.
 	Gap string
-	// GapAhead is zero, or the position of a later Gap that also stands for records before At. A reader must not skip it.
-	GapAhead Position
 	// Fetched is how many bytes came from Kafka for this, see Fetched.Bytes. If one fetch gives
 	// several Replayed, the first has all its bytes.
 	Fetched int

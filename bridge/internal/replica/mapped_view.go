@@ -35,7 +35,7 @@ func (v *mappedView) mapRecords(records []port.Record, positions []port.Position
 	scale := m.Scale()
 	usesKeys, usesValues := m.Uses()
 	var keys [][]byte
-	for i, read := 0, 0; i < len(records) && read < maxRead; i++ {
+	for i, read := 0, 0; i < len(records) && read < maxRead && !to.hasPassedGap(records); i++ {
 		r := records[i]
 		to.Used++
 		at := recordLocation{v.source.TP, scale.Kafka(r.Offset), positions[i]}

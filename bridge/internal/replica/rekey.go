@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"cmp"
-
 	"github.com/tidewire/tidewire/bridge/internal/mapping"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -25,13 +23,13 @@ type Rekeyed struct {
 	Positions []port.Position
 	// Missed is the position of the last record that clients cannot get, because its key or value
 	// cannot be decoded or it has too many keys: it is unknown who subscribes to it. Zero: none.
-	// Before is how many of Records come before it.
+	// Before is how many of Records come before it. None of them follows another missed record: see hasPassedGap.
 	Missed port.Position
 	Before int
 	// missedOffsets has all such records, because a reader with the key index may fetch only some of them.
 	missedOffsets []port.Offset
 	// Used is how many of the given records it covers: decoded values are longer, so only some are
-	// in memory at a time.
+	// in memory at a time, and it ends with the first record after a gap.
 	Used int
 	// Omitted has those of them that are in nobody's list, in order.
 	Omitted []Omission
@@ -49,12 +47,21 @@ func (to *Rekeyed) miss(offset port.Offset, at port.Position) {
 	to.Missed, to.Before, to.missedOffsets = at, len(to.Records), append(to.missedOffsets, offset)
 }
 
+// hasPassedGap reports whether a record has followed the missed ones, so that Rekey must end. A further miss would move
+// the gap behind that record, and a client that disconnects between the two might never get the gap.
+func (to *Rekeyed) hasPassedGap(records []port.Record) bool {
+	n := len(to.missedOffsets)
+	return n > 0 && to.missedOffsets[n-1] != records[to.Used-1].Offset
+}
+
 // decodeKeys is Rekey for a partition that is not mapped. It leaves the values to the partition's encoder, which
 // decodes them only when a client reads them.
 func (p *Partition) decodeKeys(records []port.Record, positions []port.Position) Rekeyed {
 	d := p.decoder
-	to := Rekeyed{Used: len(records)}
-	for i, r := range records {
+	var to Rekeyed
+	for i := 0; i < len(records) && !to.hasPassedGap(records); i++ {
+		r := records[i]
+		to.Used++
 		key, readable := d.key(p.find, r.Key, recordLocation{p.TP, r.Offset, positions[i]})
 		switch {
 		case d.isNoRow(r.Key): // Its format warns of it.
@@ -97,16 +104,16 @@ func (p *Partition) emitMapped(run port.Replayed, from port.Offset, emit func(po
 			records[i] = port.ReplayedRecord{Record: r, Pos: to.Positions[i]}
 		}
 		if n := to.Before; n > 0 {
-			if err := emit(port.Replayed{Records: records[:n], At: to.Positions[n-1], GapAhead: cmp.Or(run.GapAhead, to.Missed)}); err != nil {
+			if err := emit(port.Replayed{Records: records[:n], At: to.Positions[n-1]}); err != nil {
 				return err
 			}
 		}
 		if to.Missed != (port.Position{}) {
-			if err := emit(port.Replayed{At: to.Missed, Gap: port.ReasonUnreadable, GapAhead: run.GapAhead}); err != nil {
+			if err := emit(port.Replayed{At: to.Missed, Gap: port.ReasonUnreadable}); err != nil {
 				return err
 			}
 		}
-		part := port.Replayed{Records: records[to.Before:], At: positions[to.Used-1], GapAhead: run.GapAhead}
+		part := port.Replayed{Records: records[to.Before:], At: positions[to.Used-1]}
 		if plain, positions = plain[to.Used:], positions[to.Used:]; len(plain) == 0 {
 			part.At = run.At
 		}

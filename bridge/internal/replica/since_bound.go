@@ -36,21 +36,26 @@ func (u unreadBound) excludes(r port.ReplayedRecord) bool {
 	return ledger.IsUnread(r.Pos) && (r.Timestamp < u.oldest || r.Timestamp > u.newest)
 }
 
-// emitWithin emits a run without the records that the bound excludes. It adds a gap if the reader may have asked for one
-// of them.
+// emitWithin emits a run without the records that the bound excludes. If the reader may have asked for one of them, a
+// gap precedes the next record, so that a client cannot resume between that record and the gap.
 func (b *Replica) emitWithin(ctx context.Context, p *Partition, bound unreadBound, run port.Replayed, emit func(port.Replayed) error) error {
 	if !slices.ContainsFunc(run.Records, bound.excludes) {
 		return emit(run)
 	}
-	missed, err := b.lastMissed(ctx, p, bound, run.Records)
+	isMissed, err := b.missedWithin(ctx, p, bound)
 	if err != nil {
 		return Unavailable(fmt.Errorf("look up how far back %v may be read: %w", p.TP, err))
 	}
-	if missed >= 0 {
+	for {
+		missed := endOfFirstGap(run.Records, bound, isMissed)
+		if missed < 0 {
+			run.Records = slices.DeleteFunc(run.Records, bound.excludes)
+			return emit(run)
+		}
 		gap := port.Replayed{At: run.Records[missed].Pos, Gap: port.ReasonEvicted}
 		before := slices.DeleteFunc(run.Records[:missed], bound.excludes)
 		if len(before) > 0 {
-			err = emit(port.Replayed{Records: before, At: before[len(before)-1].Pos, GapAhead: gap.At})
+			err = emit(port.Replayed{Records: before, At: before[len(before)-1].Pos})
 		}
 		if err == nil {
 			err = emit(gap)
@@ -58,25 +63,34 @@ func (b *Replica) emitWithin(ctx context.Context, p *Partition, bound unreadBoun
 		if err != nil || gap.At == run.At {
 			return err
 		}
+		run.Records = run.Records[missed+1:]
 	}
-	run.Records = slices.DeleteFunc(run.Records[missed+1:], bound.excludes)
-	return emit(run)
 }
 
-// lastMissed returns the index of the last excluded record that a reader may have asked for, or -1. Its age is unknown, or
-// the bound has overtaken the reader. The other excluded records are out of order, and older than a reader may ask for.
-func (b *Replica) lastMissed(ctx context.Context, p *Partition, bound unreadBound, records []port.ReplayedRecord) (int, error) {
+// endOfFirstGap returns the index of the last missed record that shares a gap with the first one, or -1 if none is missed.
+func endOfFirstGap(records []port.ReplayedRecord, bound unreadBound, isMissed func(port.ReplayedRecord) bool) int {
+	end := -1
+	for i, r := range records {
+		if isMissed(r) {
+			end = i
+		} else if end >= 0 && !bound.excludes(r) {
+			break
+		}
+	}
+	return end
+}
+
+// missedWithin returns a test for the excluded records that a reader may have asked for. Their age is unknown, or the
+// bound has overtaken the reader. The other excluded records are out of order, and older than a reader may ask for.
+func (b *Replica) missedWithin(ctx context.Context, p *Partition, bound unreadBound) (func(port.ReplayedRecord) bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, ResolveTimeout)
 	defer cancel()
 	_, firstAllowed, err := b.sharedLookUp(ctx, p.Source(), bound.oldest)
 	if err != nil {
-		return -1, err
+		return nil, err
 	}
-	for i, r := range slices.Backward(records) {
+	return func(r port.ReplayedRecord) bool {
 		hasUnknownAge := r.Timestamp < minTimestamp || r.Timestamp > bound.newest
-		if bound.excludes(r) && (hasUnknownAge || r.Offset < p.Scale.Edge(firstAllowed.Offset)) {
-			return i, nil
-		}
-	}
-	return -1, nil
+		return bound.excludes(r) && (hasUnknownAge || r.Offset < p.Scale.Edge(firstAllowed.Offset))
+	}, nil
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -12,8 +13,8 @@ import (
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
-// One gap stands for all lost records of a fetch, and has the position of the last. That record may be another
-// subject's, so the index of keys does not list it.
+// A gap precedes the next record, so that a client which disconnects after that record has got the gap. The index of
+// keys must not let a reader skip one.
 func TestASkipKeepsTheGapOfAnEarlierRecord(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
@@ -34,14 +35,43 @@ func TestASkipKeepsTheGapOfAnEarlierRecord(t *testing.T) {
 		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Mappings, cfg.Limits.Since = []*bridge.Mapping{mapping}, time.Hour })
 		for _, when := range []string{"before the backfill", "after the backfill"} {
 			for _, prefix := range []string{"/t/a/", "/inbox/a/a/"} {
-				if got := keysAndGaps(t, c, prefix, `,"since":"30m"`); got != "1 2 gap" {
-					t.Errorf("%s, %s: got %s, want 1 2 gap", when, prefix, got)
+				if got := keysAndGaps(t, c, prefix, `,"since":"30m"`); got != "1 gap 2 gap" {
+					t.Errorf("%s, %s: got %s, want 1 gap 2 gap", when, prefix, got)
 				}
 			}
 			time.Sleep(time.Minute)
 		}
 		if c.nodes[0].metric("tidewire_replay_indexed_bytes_total") == 0 {
 			t.Error("no replay has used the index")
+		}
+	})
+}
+
+// A record with too many subjects is a gap for all readers of the mapping, from the cache and from Kafka.
+func TestGapOfAMappingPrecedesTheNextRecord(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		ch := newChart(t, 1)
+		mapping, err := bridge.ParseMapping("inbox=t:${to[*]}/${key}")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Mappings = []*bridge.Mapping{mapping} })
+		dial(t, c.addr(0)).sub("/inbox/*", "")
+		everybody := `"a"`
+		for n := range 1000 {
+			everybody += "," + strconv.Itoa(n)
+		}
+		var records []*kafkatest.Record
+		for i, to := range []string{`"a"`, everybody, `"a"`, everybody, `"a"`} {
+			records = append(records, &kafkatest.Record{Topic: "t", Key: []byte(strconv.Itoa(i)), Value: []byte(`{"to":[` + to + `]}`)})
+		}
+		ch.producer.Produce(records...)
+		for _, wait := range []time.Duration{time.Second, time.Hour} {
+			time.Sleep(wait)
+			if got := keysAndGaps(t, c, "/inbox/a/", `,"resume":[[0,1,0]]`); got != "0 gap 2 gap 4" {
+				t.Errorf("after %v: got %s", wait, got)
+			}
 		}
 	})
 }

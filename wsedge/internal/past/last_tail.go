@@ -233,7 +233,7 @@ func (t *keyTail) fetch(ctx context.Context, step *port.Earlier, isFirst bool) e
 		left := s.fetchesLeft.Add(int64(counted - reader.batches))
 		counted = reader.batches
 		switch {
-		case !step.AtEnd.After(batch.At) && !reader.gapAhead.After(batch.At):
+		case !step.AtEnd.After(batch.At):
 			return batch.At, bridge.ErrStop
 		case left <= 0 && !isFirst:
 			return batch.At, errSearchEnds

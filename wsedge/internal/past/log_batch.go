@@ -41,7 +41,7 @@ const (
 // newSharedBatch copies the records after a position. The originals may be reused after the Backend's callback, and they
 // may refer to buffers of any size, which no limit could account for.
 func newSharedBatch(after bridge.Position, fetched bridge.Replayed) *sharedBatch {
-	b := &sharedBatch{after: after, Replayed: bridge.Replayed{At: fetched.At, Gap: fetched.Gap, GapAhead: fetched.GapAhead}}
+	b := &sharedBatch{after: after, Replayed: bridge.Replayed{At: fetched.At, Gap: fetched.Gap}}
 	b.Records = slices.Clone(fetched.Records[firstAfter(fetched.Records, after):])
 	b.size = len(b.Records) * int(unsafe.Sizeof(bridge.ReplayedRecord{})+unsafe.Sizeof(b.byKey[0])+unsafe.Sizeof(b.byHash[0]))
 	var chunk []byte

@@ -43,7 +43,6 @@ type LogReader struct {
 	kept      keptBatch
 	ahead     port.Candidates                                // This is what the index of keys has said of the records after at: see log_skip.go.
 	hasMissed bool                                           // The last candidate that the reader has passed had no record of its subject.
-	gapAhead  bridge.Position                                // This is the latest Replayed.GapAhead that the reader has taken.
 	batches   int                                            // It has taken so many.
 	maxGap    bridge.Offset                                  // This is that of the last batch.
 	emit      func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
@@ -168,9 +167,6 @@ func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge
 
 // take emits the reader's part of a batch, and moves on as far as that was taken.
 func (r *LogReader) take(batch *sharedBatch, part bridge.Replayed) error {
-	if part.GapAhead.After(r.gapAhead) {
-		r.gapAhead = part.GapAhead
-	}
 	r.batches++
 	reached, err := r.emit(part)
 	switch {

@@ -61,10 +61,9 @@ func (r *LogReader) skipAfter(records []bridge.ReplayedRecord) error {
 }
 
 // skip moves the reader to its next candidate, or to the end of what the index has told it. A reader that has paused
-// first finishes the batch that it keeps. One that may have passed a lost record first reads up to the gap that reports
-// it.
+// first finishes the batch that it keeps.
 func (r *LogReader) skip() error {
-	if r.ahead.Coverage != port.Sparse || r.pace == pacePaused || r.gapAhead.After(r.at) {
+	if r.ahead.Coverage != port.Sparse || r.pace == pacePaused {
 		return nil
 	}
 	r.passCandidates()
