@@ -207,9 +207,11 @@ func (m *keyMerge) appendRecord(frames []byte, record *past.Record) []byte {
 // appendGaps appends the frames of a partition's gaps up to a position, and removes these gaps from the page.
 func (m *keyMerge) appendGaps(frames []byte, page *past.Merged, part int, upTo bridge.Position) []byte {
 	r := m.replays[part]
+	var last queuedGap
 	page.Gaps = slices.DeleteFunc(page.Gaps, func(gap past.Gap) bool {
 		isDue := gap.Part == part && !gap.At.After(upTo)
-		if isDue {
+		if isDue && !last.covers(gap.Gap) {
+			last = newQueuedGap(gap.Gap, upTo)
 			frames = m.s.svc.Encoder.AppendGap(frames, r.c.sub.Text, r.tp.Partition, gap.At, gap.Reason)
 		}
 		return isDue

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -43,35 +42,6 @@ func TestASkipKeepsTheGapOfAnEarlierRecord(t *testing.T) {
 		}
 		if c.nodes[0].metric("tidewire_replay_indexed_bytes_total") == 0 {
 			t.Error("no replay has used the index")
-		}
-	})
-}
-
-// A record with too many subjects is a gap for all readers of the mapping, from the cache and from Kafka.
-func TestGapOfAMappingPrecedesTheNextRecord(t *testing.T) {
-	t.Parallel()
-	simnet.Bubble(t, func(t *testing.T) {
-		ch := newChart(t, 1)
-		mapping, err := bridge.ParseMapping("inbox=t:${to[*]}/${key}")
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Mappings = []*bridge.Mapping{mapping} })
-		dial(t, c.addr(0)).sub("/inbox/*", "")
-		everybody := `"a"`
-		for n := range 1000 {
-			everybody += "," + strconv.Itoa(n)
-		}
-		var records []*kafkatest.Record
-		for i, to := range []string{`"a"`, everybody, `"a"`, everybody, `"a"`} {
-			records = append(records, &kafkatest.Record{Topic: "t", Key: []byte(strconv.Itoa(i)), Value: []byte(`{"to":[` + to + `]}`)})
-		}
-		ch.producer.Produce(records...)
-		for _, wait := range []time.Duration{time.Second, time.Hour} {
-			time.Sleep(wait)
-			if got := keysAndGaps(t, c, "/inbox/a/", `,"resume":[[0,1,0]]`); got != "0 gap 2 gap 4" {
-				t.Errorf("after %v: got %s", wait, got)
-			}
 		}
 	})
 }

@@ -230,8 +230,8 @@ func (t *keyTail) fetch(ctx context.Context, step *port.Earlier, isFirst bool) e
 				s.needsLargePermit.Store(true)
 			}
 		}
-		left := s.fetchesLeft.Add(int64(counted - reader.batches))
-		counted = reader.batches
+		left := s.fetchesLeft.Add(int64(counted - reader.fetches))
+		counted = reader.fetches
 		switch {
 		case !step.AtEnd.After(batch.At):
 			return batch.At, bridge.ErrStop

@@ -21,6 +21,8 @@ type sharedBatch struct {
 	size  int // how many bytes of memory it takes
 	// maxGap is readQueue.maxGap at the time of the fetch.
 	maxGap bridge.Offset
+	// sharesFetch is set if the batch before it has come from the same fetch, which gaps may split into many.
+	sharesFetch bool
 
 	lookups atomic.Int32
 	sorting sync.Once
@@ -34,8 +36,10 @@ const (
 	fewRecords = 64
 	// maxScans is how often a batch is scanned for a subject before it gets an index. A replay that is alone needs none.
 	maxScans = 4
-	// copyChunk is how much memory is allocated at a time for the bytes of a batch's records.
+	// copyChunk is the most memory that is allocated at a time for the bytes of a batch's records.
 	copyChunk = 32 << 10
+	// chunkBytesPerRecord makes that less for few records, because a fetch with many gaps gives many small batches.
+	chunkBytesPerRecord = 512
 )
 
 // newSharedBatch copies the records after a position. The originals may be reused after the Backend's callback, and they
@@ -45,14 +49,15 @@ func newSharedBatch(after bridge.Position, fetched bridge.Replayed) *sharedBatch
 	b.Records = slices.Clone(fetched.Records[firstAfter(fetched.Records, after):])
 	b.size = len(b.Records) * int(unsafe.Sizeof(bridge.ReplayedRecord{})+unsafe.Sizeof(b.byKey[0])+unsafe.Sizeof(b.byHash[0]))
 	var chunk []byte
+	chunkSize := min(copyChunk, len(b.Records)*chunkBytesPerRecord)
 	clone := func(data []byte) []byte {
-		if len(data) == 0 || len(data) > copyChunk/8 {
+		if len(data) == 0 || len(data) > chunkSize/8 {
 			b.size += len(data)
 			return bytes.Clone(data) // A null key or value differs from an empty one, and Clone keeps that difference.
 		}
 		if len(data) > cap(chunk)-len(chunk) {
-			chunk = make([]byte, 0, copyChunk)
-			b.size += copyChunk
+			chunk = make([]byte, 0, chunkSize)
+			b.size += chunkSize
 		}
 		chunk = append(chunk, data...)
 		return slices.Clip(chunk[len(chunk)-len(data):])

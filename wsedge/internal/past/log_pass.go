@@ -285,6 +285,7 @@ func (p *pass) emit(fetched bridge.Replayed) error {
 	p.cpu.Yield()
 	defer p.cpu.Release()
 	batch := newSharedBatch(p.at, fetched)
+	batch.sharesFetch = p.hasEmitted && fetched.Fetched == 0
 	q.reads.mu.Lock()
 	q.costs.add(p.size, took, p.at, fetched)
 	batch.maxGap, p.hasEmitted = q.maxGap(), true

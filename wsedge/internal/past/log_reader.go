@@ -43,7 +43,7 @@ type LogReader struct {
 	kept      keptBatch
 	ahead     port.Candidates                                // This is what the index of keys has said of the records after at: see log_skip.go.
 	hasMissed bool                                           // The last candidate that the reader has passed had no record of its subject.
-	batches   int                                            // It has taken so many.
+	fetches   int                                            // It has taken the batches of so many.
 	maxGap    bridge.Offset                                  // This is that of the last batch.
 	emit      func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
 
@@ -167,7 +167,9 @@ func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge
 
 // take emits the reader's part of a batch, and moves on as far as that was taken.
 func (r *LogReader) take(batch *sharedBatch, part bridge.Replayed) error {
-	r.batches++
+	if !batch.sharesFetch {
+		r.fetches++
+	}
 	reached, err := r.emit(part)
 	switch {
 	case err == nil:
