@@ -21,9 +21,9 @@ func TestMaxSinceHoldsAfterAWrongTimestamp(t *testing.T) {
 		want      string
 	}{
 		"ten days old":    {func() time.Time { return time.Now().Add(-240 * time.Hour) }, "0 2 4"},
-		"undated":         {func() time.Time { return time.UnixMilli(-1) }, "0 2 gap 4"},
-		"years ahead":     {func() time.Time { return time.Now().AddDate(50, 0, 0) }, "0 2 gap 4"},
-		"in seconds":      {func() time.Time { return time.UnixMilli(time.Now().Unix()) }, "0 2 gap 4"},
+		"undated":         {func() time.Time { return time.UnixMilli(-1) }, "0 gap 2 gap 4"},
+		"years ahead":     {func() time.Time { return time.Now().AddDate(50, 0, 0) }, "0 gap 2 gap 4"},
+		"in seconds":      {func() time.Time { return time.UnixMilli(time.Now().Unix()) }, "0 gap 2 gap 4"},
 		"minutes ahead":   {func() time.Time { return time.Now().Add(10 * time.Minute) }, "0 1 2 3 4"},
 		"late but within": {func() time.Time { return time.Now().Add(-50 * time.Minute) }, "0 1 2 3 4"},
 	} {
@@ -47,7 +47,7 @@ func TestMaxSinceHoldsAfterAWrongTimestamp(t *testing.T) {
 				}
 				head, msgs := historySince(t, cluster, "since=1h")
 				gaps := strings.Count(c.want, "gap")
-				if len(msgs) != len(strings.Fields(c.want))-gaps || len(head.Values("Tidewire-Since-Limited")) != gaps {
+				if len(msgs) != len(strings.Fields(c.want))-gaps || len(head.Values("Tidewire-Since-Limited")) != min(gaps, 1) {
 					t.Errorf("the history has %d records, and %v", len(msgs), head)
 				}
 			})
