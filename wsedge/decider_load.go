@@ -17,8 +17,8 @@ const maxEarlyQuestions = 32
 
 // A deciderLoad counts what waits for the Decider on all routes, and admits the early questions of opQueues.
 //
-// After a timeout it admits none until no op waits. A webhook with few workers still works on the questions that have
-// timed out, so early questions for the clients' retries would keep it overloaded.
+// After a timeout or a late answer it admits none until no op waits. A webhook with few workers still works on the
+// questions that have timed out, so early questions for the clients' retries would keep it overloaded.
 type deciderLoad struct {
 	questions atomic.Int64 // The Decider has not answered these yet.
 	early     limiter.Slots
@@ -27,7 +27,7 @@ type deciderLoad struct {
 	// waiting counts the queued ops that need a permission, and the open questions other than renewals. Questions alone
 	// would not do, because a queue has none open between two ops.
 	waiting     int
-	hasTimedOut bool // A question has timed out since waiting was zero.
+	hasTimedOut bool // A question has timed out or was answered late since waiting was zero.
 }
 
 // acquireEarly reports whether an early question may start. If so, releaseEarly must follow.
@@ -66,7 +66,7 @@ func (d countedDecider) Decide(ctx context.Context, q auth.Question) (auth.Decis
 		defer d.load.addWaiting(-1)
 	}
 	decision, err := d.Decider.Decide(ctx, q)
-	if cause, ok := errors.AsType[net.Error](err); ok && cause.Timeout() {
+	if cause, ok := errors.AsType[net.Error](err); ok && cause.Timeout() || decision.Late {
 		d.load.noteTimeout()
 	}
 	return decision, err

@@ -202,6 +202,7 @@ func (q *opQueue) askEarly() {
 			return
 		}
 		asked, by := q.openQuestion(op), op.By
+		asked.Early = true
 		srv.crew.Go(func() {
 			q.ask(ctx, asked, by, srv.deciderLoad.releaseEarly)
 		})

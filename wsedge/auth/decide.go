@@ -28,6 +28,8 @@ type Question struct {
 	Fresh bool `json:"-"`
 	// Tentative means that a denial must not be cached, because a write of the session may be about to change it.
 	Tentative bool `json:"-"`
+	// Early means that the question's op still waits behind other ops of its session.
+	Early bool `json:"-"`
 }
 
 // Values of Question.Action.
@@ -40,4 +42,6 @@ const (
 type Decision struct {
 	Allow bool
 	For   time.Duration
+	// Late means that the question would have timed out, had it not waited behind early ones.
+	Late bool
 }

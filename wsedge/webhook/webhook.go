@@ -3,6 +3,7 @@ package webhook
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -42,11 +43,13 @@ type Config struct {
 //     for at most Config.Timeout. A question that is sent has that time again for its answer.
 //  4. A renewal (auth.Question.Fresh) waits behind at most maxAsking other questions that are no renewals.
 //  5. A question is sent once more, within its time, if a reused connection closes before any answer.
+//  6. The wait behind early questions (auth.Question.Early) does not count towards that time: see timeouts.
 type Client struct {
 	cfg  Config
 	http *http.Client
 	// retries opens a connection for each request, because the service may have closed the other idle ones too.
-	retries *http.Client
+	retries  *http.Client
+	timeouts timeouts
 
 	turns *limiter.FairSemaphore[string] // one for each question that was sent
 	// firstQuestions has a permit for each question that is no renewal, and holds a turn or waits for one. Otherwise
@@ -90,6 +93,7 @@ func New(cfg Config) *Client {
 		cfg: cfg, turns: limiter.NewFairSemaphore[string](maxAsking), answers: make(map[[32]byte]answer),
 		firstQuestions: limiter.NewFairSemaphore[string](maxAsking),
 		http:           newHTTPClient(cfg, false), retries: newHTTPClient(cfg, true),
+		timeouts: timeouts{limit: cfg.Timeout, open: make(map[*timeout]struct{})},
 	}
 }
 
@@ -125,7 +129,7 @@ func (c *Client) Decide(ctx context.Context, q auth.Question) (auth.Decision, er
 		return auth.Decision{}, err
 	}
 	if d.Allow || !q.Tentative {
-		c.store(key, d)
+		c.store(key, auth.Decision{Allow: d.Allow, For: d.For})
 	}
 	return d, nil
 }
@@ -162,11 +166,14 @@ func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.De
 	defer end()
 	// The time starts now. If the wait counted, a long queue would let each question go just before its time is over,
 	// and the service would work only for answers that nobody waits for.
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
-	defer cancel()
+	ctx, timeout := c.timeouts.start(ctx)
+	defer c.timeouts.stop(timeout)
 	text, err := c.postWithRetry(ctx, body)
 	if err != nil {
-		return auth.Decision{}, err
+		return auth.Decision{}, cmp.Or(context.Cause(ctx), err) // With HTTP/2, err does not have the cause.
+	}
+	if q.Early {
+		c.timeouts.restartBehind(timeout)
 	}
 	var a struct {
 		Allow *bool    `json:"allow"`
@@ -175,7 +182,7 @@ func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.De
 	if err := json.Unmarshal(text, &a); err != nil || a.Allow == nil {
 		return auth.Decision{}, errors.New(`the answer is not JSON such as {"allow":true,"ttl_s":60}`)
 	}
-	d := auth.Decision{Allow: *a.Allow, For: usualTTL}
+	d := auth.Decision{Allow: *a.Allow, For: usualTTL, Late: time.Since(timeout.sent) > c.cfg.Timeout}
 	if a.TTL != nil {
 		d.For = time.Duration(min(max(*a.TTL, shortestTTL.Seconds()), longestTTL.Seconds()) * float64(time.Second))
 	}
