@@ -36,7 +36,7 @@ func TestGapPrecedesEachRecordThatFollowsAMissedOne(t *testing.T) {
 		if got := strings.Join(replayed, " "); err != nil || got != "gap2 a b gap5 c" {
 			t.Errorf("a replay has %s, and the error %v", got, err)
 		}
-		if gaps := n.Cache.Log(Orders0.Topic, 0).Gaps(0); len(gaps) != 2 || gaps[0].At != At(1, 2) || gaps[1].At != At(1, 5) {
+		if gaps := n.Store.Log(Orders0.Topic, 0).Gaps(0); len(gaps) != 2 || gaps[0].At != At(1, 2) || gaps[1].At != At(1, 5) {
 			t.Errorf("the cache has the gaps %v", gaps)
 		}
 	})

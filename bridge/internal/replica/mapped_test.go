@@ -125,7 +125,10 @@ func TestMappedTopicReportsUndecodedValues(t *testing.T) {
 	n := r.AddNode(t, k, "n1", WithSchemas(f), WithMapping(t, "by-customer=orders:${value.c}"), func(c *bridge.Config) { c.Mappings = append(c.Mappings, byKey) })
 	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
-	want := []string{"by-customer/7@1,1", "by-customer/7@1,3", "GAP:unreadable@1,5", "by-customer/7@1,6", "by-customer/8@1,7"}
+	want := []string{
+		"by-customer/7@1,1", "GAP:unreadable@1,2", "by-customer/7@1,3", "GAP:unreadable@1,5", "by-customer/7@1,6",
+		"by-customer/8@1,7",
+	}
 	n.WantShown(byCustomer, want...)
 	other := bridge.TopicPartition{Topic: "by-key"} // it gets the records after the first mapping
 	Eventually(t, func() bool { return len(n.Shown(other)) == 9 }, func() string { return fmt.Sprintf("%q", n.Shown(other)) })
@@ -142,7 +145,6 @@ func TestMappedTopicReportsUndecodedValues(t *testing.T) {
 		}
 		return nil
 	})
-	got = slices.DeleteFunc(got, func(s string) bool { return s == "GAP:unreadable@1,2" }) // a fetch ended there
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("from Kafka: %q %v", got, err)
 	}
