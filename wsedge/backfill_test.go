@@ -61,7 +61,7 @@ func TestSearchThatWaitsForABackfillDelaysNoOther(t *testing.T) {
 	}
 }
 
-// Large pages have a second permit, of which there are eight. While they wait, their memory counts for the node's limit.
+// Large pages have a second permit, of which there are eight. While they wait, the node counts their memory.
 func TestLargePageThatWaitsForABackfillDelaysNoOther(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		const pages, size = 8, 200 << 10

@@ -67,7 +67,7 @@ func (b *Replica) emitWithin(ctx context.Context, p *Partition, bound unreadBoun
 	}
 }
 
-// endOfFirstGap returns the index of the last missed record that shares a gap with the first one, or -1 if none is missed.
+// endOfFirstGap returns the index of the last missed record that shares a gap with the first one, or -1 without any.
 func endOfFirstGap(records []port.ReplayedRecord, bound unreadBound, isMissed func(port.ReplayedRecord) bool) int {
 	end := -1
 	for i, r := range records {

@@ -13,7 +13,7 @@ import (
 )
 
 // A sub waits for the acknowledged state 0, which a transaction hides. A backend adds three states meanwhile, and the
-// node gets all four together. The sub used to start with the last of them. State 0 is older than the sub, so it counts.
+// node gets all four together. The sub used to start with the last of them. State 0 is older, so it counts.
 func TestRecordsAfterASubsArrivalDoNotCountTowardsItsNumber(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
