@@ -10,7 +10,8 @@ import (
 // after the client's rights were checked. If the token has no claim about rights, it decides alone.
 type Decider interface {
 	// Decide answers within its own time limit, or when ctx ends. An error means that there is no
-	// answer now, which counts as a refusal. Any goroutine may call it.
+	// answer now, which counts as a refusal. After a timeout it wraps a net.Error that says so, such as
+	// context.DeadlineExceeded. Any goroutine may call it.
 	Decide(ctx context.Context, q Question) (Decision, error)
 }
 
@@ -27,6 +28,8 @@ type Question struct {
 	Fresh bool `json:"-"`
 	// Tentative means that a denial must not be cached, because a write of the session may be about to change it.
 	Tentative bool `json:"-"`
+	// Early means that the question's op still waits behind other ops of its session.
+	Early bool `json:"-"`
 }
 
 // Values of Question.Action.
@@ -39,4 +42,6 @@ const (
 type Decision struct {
 	Allow bool
 	For   time.Duration
+	// Late means that the question would have timed out, had it not waited behind early ones.
+	Late bool
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
 
-// One gap stands for all lost records of a fetch, and has the position of the last. That record may be another
-// subject's, so the index of keys does not list it.
+// A gap precedes the next record, so that a client which disconnects after that record has got the gap. The index of
+// keys must not let a reader skip one.
 func TestASkipKeepsTheGapOfAnEarlierRecord(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
@@ -34,8 +34,8 @@ func TestASkipKeepsTheGapOfAnEarlierRecord(t *testing.T) {
 		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Mappings, cfg.Limits.Since = []*bridge.Mapping{mapping}, time.Hour })
 		for _, when := range []string{"before the backfill", "after the backfill"} {
 			for _, prefix := range []string{"/t/a/", "/inbox/a/a/"} {
-				if got := keysAndGaps(t, c, prefix, `,"since":"30m"`); got != "1 2 gap" {
-					t.Errorf("%s, %s: got %s, want 1 2 gap", when, prefix, got)
+				if got := keysAndGaps(t, c, prefix, `,"since":"30m"`); got != "1 gap 2 gap" {
+					t.Errorf("%s, %s: got %s, want 1 gap 2 gap", when, prefix, got)
 				}
 			}
 			time.Sleep(time.Minute)
