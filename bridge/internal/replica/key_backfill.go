@@ -235,7 +235,7 @@ func (k *keyBatch) addDecoded(records []port.Record) {
 }
 
 // addUndated makes everybody fetch the records from before the first start whose age is unknown. A replay reports
-// several of them in one gap, which a reader that continues between them would otherwise skip.
+// them as gaps, which all readers of the partition get.
 func (k *keyBatch) addUndated(records []port.Record, newest int64) {
 	for i := range records {
 		if records[i].Timestamp < minTimestamp || records[i].Timestamp > newest {

@@ -91,7 +91,7 @@ type env struct {
 	AuthTLSCA          setting `envconfig:"TIDEWIRE_AUTH_TLS_CA" show:"the system's" desc:"PEM file of more CAs to trust for TIDEWIRE_AUTH_JWKS_URL, TIDEWIRE_AUTH_WEBHOOK, TIDEWIRE_KAFKA_OAUTH_TOKEN_URL and TIDEWIRE_SCHEMA_REGISTRY; reloaded when it changes"`
 	AuthWebhook        setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK" protects:"true" show:"none" shared:"presence" desc:"https address of your service that decides about each session and subject, in addition to the tokens' permissions"`
 	AuthWebhookToken   setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TOKEN" show:"none" desc:"bearer token that the node sends to it" secret:"true"`
-	AuthWebhookTimeout setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TIMEOUT" default:"2s" range:"10ms..10s" desc:"how long the webhook may take to answer; a question may wait as long for its turn; after either, the client gets an error and retries"`
+	AuthWebhookTimeout setting `envconfig:"TIDEWIRE_AUTH_WEBHOOK_TIMEOUT" default:"2s" range:"10ms..10s" desc:"how long the webhook may take to answer, not counting the wait behind early questions; a question may wait as long for its turn; after either, the client gets an error and retries"`
 
 	AllowedOrigins setting `group:"Client connections" envconfig:"TIDEWIRE_ALLOWED_ORIGINS" protects:"true" show:"same host" shared:"items" desc:"other origins whose pages may connect: https://app.example.com; * for all. While it is empty, pages on loopback may use any port"`
 	Hosts          setting `envconfig:"TIDEWIRE_HOSTS" protects:"true" show:"this machine's; for clients any, with a login or TIDEWIRE_AUTH=none" desc:"your host names for the nodes, in addition to IP addresses and localhost: live.example.com,*.example.com. Other names are refused, which stops DNS rebinding"`
