@@ -172,6 +172,40 @@ func TestWhichChangesKeepTheKeyIndex(t *testing.T) {
 	}
 }
 
+// A larger index would not find the records from before the first start, unless MaxSince allows them.
+func TestShortfallCountsOnlyServedRecords(t *testing.T) {
+	for maxSince, want := range map[time.Duration][2]int64{0: {1, 2}, 36 * time.Hour: {3, 6}, 72 * time.Hour: {10, 16}} {
+		synctest.Test(t, func(t *testing.T) {
+			const limit = 40_000
+			k, r := NewKafka(), NewRaft()
+			write := func(n int) {
+				k.Do(func() {
+					for p := k.Part(Orders0); n > 0; n-- {
+						p.Append(bridge.Record{Key: fmt.Append(nil, time.Now().Unix(), n), Timestamp: time.Now().UnixMilli()})
+					}
+				})
+			}
+			write(20_000)
+			time.Sleep(24 * time.Hour)
+			write(8000)
+			time.Sleep(24 * time.Hour)
+			n := r.AddNode(t, k, "n1", startAtTheEnd, withKeyIndex(t), func(c *bridge.Config) {
+				c.MaxSince, c.KeyIndexBytes, c.KeyIndexFileEntries = maxSince, limit, 100
+			})
+			leadOrders(n)
+			for range 30 {
+				write(100)
+				time.Sleep(2 * time.Second)
+			}
+			time.Sleep(6 * time.Minute)
+			s := n.KeyIndexStatus().Shortfalls
+			if len(s) != 1 || s[0].NeededLimit < want[0]*limit || s[0].NeededLimit > want[1]*limit {
+				t.Errorf("with MaxSince %v, the shortfalls are %+v, want %d to %d times the limit", maxSince, s, want[0], want[1])
+			}
+		})
+	}
+}
+
 // A registry that was there for the backfill may be gone for a replay. One gap then stands for several records.
 func TestRecordsBeforeAGapAnnounceIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -28,7 +28,9 @@ type Config struct {
 	Keys func(Topic) string
 	// LogStart returns the first offset that Kafka still has of a partition.
 	LogStart func(context.Context, port.TopicPartition) (port.Offset, error)
-	Log      zerolog.Logger
+	// FirstServed returns the first of those offsets that clients may get. Its error means that this is not known yet.
+	FirstServed func(context.Context, port.TopicPartition) (port.Offset, error)
+	Log         zerolog.Logger
 }
 
 const (

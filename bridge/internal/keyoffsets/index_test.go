@@ -24,6 +24,9 @@ func start(t *testing.T, cfg Config) (x *Index, stop func()) {
 	if cfg.LogStart == nil {
 		cfg.LogStart = func(context.Context, port.TopicPartition) (port.Offset, error) { return 0, nil }
 	}
+	if cfg.FirstServed == nil {
+		cfg.FirstServed = cfg.LogStart
+	}
 	if cfg.Keys == nil {
 		cfg.Keys = func(Topic) string { return "" }
 	}

@@ -13,6 +13,8 @@ const (
 	cleanEvery = 5 * time.Minute
 	// logStartTimeout limits one question to Kafka.
 	logStartTimeout = 5 * time.Second
+	// shortfallRetry is the pause after an estimate that lacked an answer, as it does while the node starts.
+	shortfallRetry = 10 * time.Second
 )
 
 // followKafka regularly deletes the files whose records Kafka has all deleted, and finds the topics of which Kafka has
@@ -20,16 +22,17 @@ const (
 func (x *Index) followKafka(ctx context.Context) {
 	ticker := time.NewTicker(cleanEvery)
 	defer ticker.Stop()
-	starts := logStarts{ask: x.cfg.LogStart}
 	for {
 		x.evict()
-		x.findShortfalls(ctx, &starts)
+		var retry <-chan time.Time
+		if !x.findShortfalls(ctx, &logStarts{ask: x.cfg.FirstServed}) {
+			retry = time.After(shortfallRetry)
+		}
 		select {
 		case <-x.cut:
-			starts.known = nil
+		case <-retry:
 		case <-ticker.C:
-			starts.known = nil
-			x.deleteEmptied(ctx, &starts)
+			x.deleteEmptied(ctx, &logStarts{ask: x.cfg.LogStart})
 		case <-ctx.Done():
 			return
 		}
@@ -76,7 +79,8 @@ func (x *Index) deleteEmptied(ctx context.Context, starts *logStarts) {
 }
 
 // findShortfalls estimates what the limited topics lack. The missing records are taken to be like the covered ones.
-func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) {
+// If a first offset is unknown, it keeps the last estimate and returns false.
+func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) bool {
 	var shortfalls []port.KeyIndexShortfall
 	var needed float64
 	for _, t := range x.sortedTopics() {
@@ -88,8 +92,8 @@ func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) {
 			continue
 		}
 		covered, missing, isKnown := t.countOffsets(ctx, starts)
-		if !isKnown { // The last estimate stays until Kafka answers.
-			return
+		if !isKnown {
+			return false
 		}
 		if missing > 0 {
 			needed += float64(t.bytes) * float64(missing) / float64(covered)
@@ -102,9 +106,10 @@ func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.shortfalls = shortfalls
+	return true
 }
 
-// countOffsets returns how many offsets the files cover, and how many Kafka has before those.
+// countOffsets returns how many offsets the files cover, and how many clients may get before those.
 func (t *topic) countOffsets(ctx context.Context, starts *logStarts) (covered, missing port.Offset, isKnown bool) {
 	var spans []span
 	for _, f := range t.files {

@@ -243,6 +243,27 @@ func TestShortfall(t *testing.T) {
 	})
 }
 
+// A node that starts cannot tell yet what its clients may get, which must not delay the status by minutes.
+func TestShortfallSoonAfterAStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: smallLimit}
+		x, stop := start(t, cfg)
+		produce(x, named(x, "busy"), Range{0, 50 * each})
+		stop()
+		ready := time.Now().Add(time.Second)
+		cfg.FirstServed = func(context.Context, port.TopicPartition) (port.Offset, error) {
+			if time.Now().Before(ready) {
+				return 0, context.DeadlineExceeded
+			}
+			return 0, nil
+		}
+		x, _ = start(t, cfg)
+		if time.Sleep(time.Minute); len(x.Status().Shortfalls) != 1 {
+			t.Errorf("%+v", x.Status())
+		}
+	})
+}
+
 // While the disk hangs, Run does not empty the memtable, which then takes no more entries.
 func TestMemtableIsBounded(t *testing.T) {
 	x := New(Config{Dir: t.TempDir(), FileEntries: each, Keys: func(Topic) string { return "" }})

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"os"
 	"slices"
@@ -137,6 +138,8 @@ func (k *keyBatch) finish() {
 		k.p.keyIndex.Add(k.series, k.Batch)
 	}
 }
+
+var errNotStarted = errors.New("the partition has not started")
 
 // unansweredOffsets is how far a reader scans before it asks again if the index has not answered.
 const unansweredOffsets = 1 << 16
@@ -273,14 +276,42 @@ func (b *Replica) newKeyIndex() {
 	b.backfill = newBackfill(b)
 	b.keyIndex = keyoffsets.New(keyoffsets.Config{
 		Dir: b.cfg.KeyIndexDir, MaxBytes: b.cfg.KeyIndexBytes, FileEntries: b.cfg.KeyIndexFileEntries, Log: b.log,
-		Keys: b.keySettings,
-		LogStart: func(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
-			if listed := b.ListedTopics(); len(listed) > 0 && tp.Partition >= listed[tp.Topic].Partitions {
-				return math.MaxInt64, nil // Kafka has no such partition any more, or this node no longer serves it.
-			}
-			return b.cfg.Offsets.Earliest(ctx, tp)
-		},
+		Keys: b.keySettings, LogStart: b.logStart, FirstServed: b.firstServed,
 	})
+}
+
+// logStart implements keyoffsets.Config.LogStart.
+func (b *Replica) logStart(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
+	if listed := b.ListedTopics(); len(listed) > 0 && tp.Partition >= listed[tp.Topic].Partitions {
+		return math.MaxInt64, nil // Kafka has no such partition any more, or this node no longer serves it.
+	}
+	return b.cfg.Offsets.Earliest(ctx, tp)
+}
+
+// firstServed implements keyoffsets.Config.FirstServed. Kafka may have years of records from before the cluster's first
+// start, of which a larger index would find only those that MaxSince allows.
+func (b *Replica) firstServed(ctx context.Context, tp port.TopicPartition) (port.Offset, error) {
+	start, err := b.logStart(ctx, tp)
+	if err != nil || start == math.MaxInt64 {
+		return start, err
+	}
+	p, first, hasUnread := b.StartedPartition(tp), port.Offset(-1), false
+	if p != nil {
+		p.View(func(l *ledger.Ledger) {
+			if l.Started() {
+				oldest, _ := l.Epochs().Resolve(port.Position{})
+				first, hasUnread = oldest.Next, l.HasUnread()
+			}
+		})
+	}
+	if first < 0 {
+		return 0, errNotStarted
+	}
+	if start < first && hasUnread && b.cfg.MaxSince > 0 {
+		_, allowed, err := b.sharedLookUp(ctx, p, b.unreadBound().oldest)
+		return max(start, min(first, allowed.start)), err
+	}
+	return max(start, first), nil
 }
 
 // runKeyIndex keeps the index until ctx ends. An index that was turned off gives its space back.
