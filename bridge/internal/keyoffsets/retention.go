@@ -78,25 +78,34 @@ func (x *Index) deleteEmptied(ctx context.Context, starts *logStarts) {
 	}
 }
 
-// findShortfalls estimates what the limited topics lack. The missing records are taken to be like the covered ones.
-// If a first offset is unknown, it keeps the last estimate and returns false.
+// findShortfalls estimates what the large topics of a full index lack. The missing records are taken to be like the
+// covered ones. If a first offset is unknown, it keeps the last estimate and returns false.
 func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) bool {
 	var shortfalls []port.KeyIndexShortfall
 	var needed float64
-	for _, t := range x.sortedTopics() {
+	var largest int64
+	topics := x.sortedTopics()
+	for _, t := range topics {
+		if t.isLimited {
+			largest = max(largest, t.bytes)
+		}
+	}
+	for _, t := range topics {
 		if t.isObsolete {
 			continue
 		}
 		needed += float64(t.bytes)
-		if !t.isLimited {
+		// After a restart only the largest topic is limited, although others of about its size have lost entries too.
+		if largest == 0 || 2*t.bytes < largest {
 			continue
 		}
 		covered, missing, isKnown := t.countOffsets(ctx, starts)
 		if !isKnown {
 			return false
 		}
-		if missing > 0 {
-			needed += float64(t.bytes) * float64(missing) / float64(covered)
+		lacking := float64(t.bytes) * float64(missing) / float64(covered)
+		needed += lacking
+		if missing > 0 && (t.isLimited || float64(largest-t.bytes) < lacking) {
 			shortfalls = append(shortfalls, port.KeyIndexShortfall{Topic: t.Name, Oldest: cmp.Or(t.files[0].oldest, t.files[0].time)})
 		}
 	}

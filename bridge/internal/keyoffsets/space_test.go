@@ -243,6 +243,25 @@ func TestShortfall(t *testing.T) {
 	})
 }
 
+// Which topics have lost entries is not stored, and the next eviction after a restart may be days away.
+func TestShortfallsOfTwoTopicsAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: smallLimit}
+		x, stop := start(t, cfg)
+		for from := port.Offset(0); from < 50*each; from += each {
+			produce(x, named(x, "a"), Range{from, from + each})
+			produce(x, named(x, "b"), Range{from, from + each})
+		}
+		time.Sleep(cleanEvery)
+		before := x.Status().Shortfalls
+		stop()
+		x, _ = start(t, cfg)
+		if after := x.Status().Shortfalls; len(before) != 2 || !slices.Equal(after, before) {
+			t.Errorf("the shortfalls were %+v, and are %+v", before, after)
+		}
+	})
+}
+
 // A node that starts cannot tell yet what its clients may get, which must not delay the status by minutes.
 func TestShortfallSoonAfterAStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
