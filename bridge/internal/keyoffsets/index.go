@@ -110,7 +110,7 @@ func (x *Index) Add(s Series, b Batch) {
 func (x *Index) Backfill(s Series, b Batch) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if t := x.topics[s.keyspace]; t != nil && t.isLimited && t.timeOf(s.partition, b.Range, b.Newest) < t.files[0].time {
+	if t := x.topics[s.keyspace]; t != nil && t.isLimited && t.timeOf(s.partition, b.Range, b.Newest) < t.startTime() {
 		x.markCut(t)
 		t.floors[s.seriesID] = max(t.floors[s.seriesID], b.To)
 		return

@@ -95,8 +95,13 @@ func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) bool {
 			continue
 		}
 		needed += float64(t.bytes)
+		if t.isLimited && t.bytes < t.evicted { // Too little is left to estimate what is missing.
+			needed += float64(t.evicted)
+			shortfalls = append(shortfalls, port.KeyIndexShortfall{Topic: t.Name, Oldest: t.startTime()})
+			continue
+		}
 		// After a restart only the largest topic is limited, although others of about its size have lost entries too.
-		if largest == 0 || 2*t.bytes < largest {
+		if largest == 0 || t.bytes == 0 || !t.isLimited && 2*t.bytes < largest {
 			continue
 		}
 		covered, missing, isKnown := t.countOffsets(ctx, starts)

@@ -59,9 +59,12 @@ func (x *Index) evict() {
 	}
 	for _, t := range x.topics {
 		// Topics of about one size stay limited, because their backfills would otherwise evict each other without end.
-		isLarge := t.bytes == largest || t.floors != nil && 2*t.bytes >= largest
+		isLarge := t.bytes == largest || t.floors != nil && 2*(t.bytes+t.evicted) >= largest
 		if t.isLimited = used > full && isLarge && !t.isObsolete; !t.isLimited {
-			t.floors = nil
+			t.floors, t.evicted = nil, 0
+			if len(t.files) == 0 {
+				delete(x.topics, t.keyspace)
+			}
 		}
 	}
 }
@@ -83,6 +86,7 @@ func (x *Index) nextToEvict(most int64) *file {
 	}
 	if !next.isObsolete {
 		x.markCut(next)
+		next.evicted = next.files[0].size
 	}
 	return next.files[0]
 }

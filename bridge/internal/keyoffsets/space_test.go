@@ -2,6 +2,7 @@ package keyoffsets
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -149,6 +150,31 @@ func TestBackfillOfAFullIndex(t *testing.T) {
 					t.Errorf("uncovered: %v", holes)
 				}
 			})
+		})
+	}
+}
+
+// Among many topics, one flush of a backfill can exceed a topic's share, so the eviction leaves it little or nothing.
+func TestBackfillEndsIfOneFileExceedsTheShare(t *testing.T) {
+	for _, live := range []port.Offset{0, 10} {
+		synctest.Test(t, func(t *testing.T) {
+			x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: 128 * each})
+			s, old := named(x, "idle"), Range{0, 30 * each}
+			produce(x, s, Range{old.To, old.To + live})
+			for from := port.Offset(0); from < each; from += 50 {
+				for i := range 16 {
+					produce(x, named(x, fmt.Sprint(i)), Range{from, from + 50})
+				}
+			}
+			var read port.Offset
+			for range 3 {
+				read = backfill(t, x, s, old, timestamps["right"])
+			}
+			time.Sleep(cleanEvery)
+			isNamed := slices.ContainsFunc(x.Status().Shortfalls, func(s port.KeyIndexShortfall) bool { return s.Topic == "idle" })
+			if read > 0 || !isNamed {
+				t.Errorf("the last backfill has read %d records, and the status is %+v", read, x.Status())
+			}
 		})
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A topic has the files of a keyspace, and exists only while it has any. Index.mu guards it.
+// A topic has the files of a keyspace, and exists only while it has any or is limited. Index.mu guards it.
 type topic struct {
 	keyspace
 	files      []*file // The oldest is first. The list is replaced, and never changed.
@@ -21,6 +21,16 @@ type topic struct {
 	isLimited bool // The index is full, and would evict the topic's oldest file for more of its records.
 	// floors is nil until the limited topic loses entries. It has the offset below which a series is not backfilled.
 	floors map[seriesID]port.Offset
+	// evicted is the size of the last file that it has lost. Among many topics, one file can be more than a topic's share.
+	evicted int64
+}
+
+// startTime returns the time of the oldest file, or the present if there is none.
+func (t *topic) startTime() int64 {
+	if len(t.files) == 0 {
+		return time.Now().UnixMilli()
+	}
+	return t.files[0].time
 }
 
 // allFiles returns the files. A nil topic has none.
@@ -84,7 +94,7 @@ func (x *Index) replace(old []*file, f *file) bool {
 	size := sizeOf(files)
 	x.fileBytes += size - t.bytes
 	t.files, t.bytes, x.topics[k] = files, size, t
-	if len(files) == 0 {
+	if len(files) == 0 && t.floors == nil {
 		delete(x.topics, k)
 	}
 	x.mu.Unlock()
