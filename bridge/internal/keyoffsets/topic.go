@@ -21,7 +21,7 @@ type topic struct {
 	isLimited bool // The index is full, and would evict the topic's oldest file for more of its records.
 	// floors is nil until the limited topic loses entries. It has the offset below which a series is not backfilled.
 	floors map[seriesID]port.Offset
-	// evicted is the size of the last file that it has lost. Among many topics, one file can be more than a topic's share.
+	// evicted is the size of the last file that it has lost. Among many topics, one file can exceed its share.
 	evicted int64
 }
 
