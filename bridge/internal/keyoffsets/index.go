@@ -28,7 +28,9 @@ type Config struct {
 	Keys func(Topic) string
 	// LogStart returns the first offset that Kafka still has of a partition.
 	LogStart func(context.Context, port.TopicPartition) (port.Offset, error)
-	Log      zerolog.Logger
+	// FirstServed returns the first of those offsets that clients may get. Its error means that this is not known yet.
+	FirstServed func(context.Context, port.TopicPartition) (port.Offset, error)
+	Log         zerolog.Logger
 }
 
 const (
@@ -108,7 +110,7 @@ func (x *Index) Add(s Series, b Batch) {
 func (x *Index) Backfill(s Series, b Batch) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if t := x.topics[s.keyspace]; t != nil && t.isLimited && t.timeOf(s.partition, b.Range, b.Newest) < t.files[0].time {
+	if t := x.topics[s.keyspace]; t != nil && t.isLimited && t.timeOf(s.partition, b.Range, b.Newest) < t.startTime() {
 		x.markCut(t)
 		t.floors[s.seriesID] = max(t.floors[s.seriesID], b.To)
 		return

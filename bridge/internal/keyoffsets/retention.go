@@ -13,6 +13,8 @@ const (
 	cleanEvery = 5 * time.Minute
 	// logStartTimeout limits one question to Kafka.
 	logStartTimeout = 5 * time.Second
+	// shortfallRetry is the pause after an estimate that lacked an answer, as it does while the node starts.
+	shortfallRetry = 10 * time.Second
 )
 
 // followKafka regularly deletes the files whose records Kafka has all deleted, and finds the topics of which Kafka has
@@ -20,16 +22,17 @@ const (
 func (x *Index) followKafka(ctx context.Context) {
 	ticker := time.NewTicker(cleanEvery)
 	defer ticker.Stop()
-	starts := logStarts{ask: x.cfg.LogStart}
 	for {
 		x.evict()
-		x.findShortfalls(ctx, &starts)
+		var retry <-chan time.Time
+		if !x.findShortfalls(ctx, &logStarts{ask: x.cfg.FirstServed}) {
+			retry = time.After(shortfallRetry)
+		}
 		select {
 		case <-x.cut:
-			starts.known = nil
+		case <-retry:
 		case <-ticker.C:
-			starts.known = nil
-			x.deleteEmptied(ctx, &starts)
+			x.deleteEmptied(ctx, &logStarts{ask: x.cfg.LogStart})
 		case <-ctx.Done():
 			return
 		}
@@ -75,24 +78,39 @@ func (x *Index) deleteEmptied(ctx context.Context, starts *logStarts) {
 	}
 }
 
-// findShortfalls estimates what the limited topics lack. The missing records are taken to be like the covered ones.
-func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) {
+// findShortfalls estimates what the large topics of a full index lack. The missing records are taken to be like the
+// covered ones. If a first offset is unknown, it keeps the last estimate and returns false.
+func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) bool {
 	var shortfalls []port.KeyIndexShortfall
 	var needed float64
-	for _, t := range x.sortedTopics() {
+	var largest int64
+	topics := x.sortedTopics()
+	for _, t := range topics {
+		if t.isLimited {
+			largest = max(largest, t.bytes)
+		}
+	}
+	for _, t := range topics {
 		if t.isObsolete {
 			continue
 		}
 		needed += float64(t.bytes)
-		if !t.isLimited {
+		if t.isLimited && t.bytes < t.evicted { // Too little is left to estimate what is missing.
+			needed += float64(t.evicted)
+			shortfalls = append(shortfalls, port.KeyIndexShortfall{Topic: t.Name, Oldest: t.startTime()})
+			continue
+		}
+		// After a restart only the largest topic is limited, although others of about its size have lost entries too.
+		if largest == 0 || t.bytes == 0 || !t.isLimited && 2*t.bytes < largest {
 			continue
 		}
 		covered, missing, isKnown := t.countOffsets(ctx, starts)
-		if !isKnown { // The last estimate stays until Kafka answers.
-			return
+		if !isKnown {
+			return false
 		}
-		if missing > 0 {
-			needed += float64(t.bytes) * float64(missing) / float64(covered)
+		lacking := float64(t.bytes) * float64(missing) / float64(covered)
+		needed += lacking
+		if missing > 0 && (t.isLimited || float64(largest-t.bytes) < lacking) {
 			shortfalls = append(shortfalls, port.KeyIndexShortfall{Topic: t.Name, Oldest: cmp.Or(t.files[0].oldest, t.files[0].time)})
 		}
 	}
@@ -102,9 +120,10 @@ func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.shortfalls = shortfalls
+	return true
 }
 
-// countOffsets returns how many offsets the files cover, and how many Kafka has before those.
+// countOffsets returns how many offsets the files cover, and how many clients may get before those.
 func (t *topic) countOffsets(ctx context.Context, starts *logStarts) (covered, missing port.Offset, isKnown bool) {
 	var spans []span
 	for _, f := range t.files {

@@ -2,6 +2,7 @@ package keyoffsets
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -153,6 +154,31 @@ func TestBackfillOfAFullIndex(t *testing.T) {
 	}
 }
 
+// Among many topics, one flush of a backfill can exceed a topic's share, so the eviction leaves it little or nothing.
+func TestBackfillEndsIfOneFileExceedsTheShare(t *testing.T) {
+	for _, live := range []port.Offset{0, 10} {
+		synctest.Test(t, func(t *testing.T) {
+			x, _ := start(t, Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: 128 * each})
+			s, old := named(x, "idle"), Range{0, 30 * each}
+			produce(x, s, Range{old.To, old.To + live})
+			for from := port.Offset(0); from < each; from += 50 {
+				for i := range 16 {
+					produce(x, named(x, fmt.Sprint(i)), Range{from, from + 50})
+				}
+			}
+			var read port.Offset
+			for range 3 {
+				read = backfill(t, x, s, old, timestamps["right"])
+			}
+			time.Sleep(cleanEvery)
+			isNamed := slices.ContainsFunc(x.Status().Shortfalls, func(s port.KeyIndexShortfall) bool { return s.Topic == "idle" })
+			if read > 0 || !isNamed {
+				t.Errorf("the last backfill has read %d records, and the status is %+v", read, x.Status())
+			}
+		})
+	}
+}
+
 // Files of earlier settings stay for a return to them, and are the first to go at the limit.
 func TestFilesOfOtherSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -239,6 +265,46 @@ func TestShortfall(t *testing.T) {
 		backfill(t, x, busy, all, timestamps["right"])
 		if time.Sleep(cleanEvery); reach(t, x, busy, all.To) > 0 || len(x.Status().Shortfalls) > 0 {
 			t.Errorf("with the advised limit, the index reaches %d: %+v", reach(t, x, busy, all.To), x.Status())
+		}
+	})
+}
+
+// Which topics have lost entries is not stored, and the next eviction after a restart may be days away.
+func TestShortfallsOfTwoTopicsAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: smallLimit}
+		x, stop := start(t, cfg)
+		for from := port.Offset(0); from < 50*each; from += each {
+			produce(x, named(x, "a"), Range{from, from + each})
+			produce(x, named(x, "b"), Range{from, from + each})
+		}
+		time.Sleep(cleanEvery)
+		before := x.Status().Shortfalls
+		stop()
+		x, _ = start(t, cfg)
+		if after := x.Status().Shortfalls; len(before) != 2 || !slices.Equal(after, before) {
+			t.Errorf("the shortfalls were %+v, and are %+v", before, after)
+		}
+	})
+}
+
+// A node that starts cannot tell yet what its clients may get, which must not delay the status by minutes.
+func TestShortfallSoonAfterAStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Dir: t.TempDir(), FileEntries: each, MaxBytes: smallLimit}
+		x, stop := start(t, cfg)
+		produce(x, named(x, "busy"), Range{0, 50 * each})
+		stop()
+		ready := time.Now().Add(time.Second)
+		cfg.FirstServed = func(context.Context, port.TopicPartition) (port.Offset, error) {
+			if time.Now().Before(ready) {
+				return 0, context.DeadlineExceeded
+			}
+			return 0, nil
+		}
+		x, _ = start(t, cfg)
+		if time.Sleep(time.Minute); len(x.Status().Shortfalls) != 1 {
+			t.Errorf("%+v", x.Status())
 		}
 	})
 }

@@ -88,8 +88,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Apps may lack rows of {{ $labels.topic }}, or have old ones"
-          description: A table was truncated, or a setting does not match the records. The warnings in /status say what to do.
+          summary: "Apps may lack rows or older records of {{ $labels.topic }}, or have outdated rows"
+          description: A table was truncated, a setting does not match the records, or the key index is full. The warnings in /status say what to do.
 
       # Forgotten tabs that all appear at once can count as new clients for a minute, so this must wait longer.
       - alert: TidewireClientsRefused
