@@ -98,7 +98,7 @@ type keySearch struct {
 	isFull            bool     // The search has ended because no more records fit.
 
 	asked            time.Time // The wait for the backfill counts from here, so that a crowd's waits do not add up.
-	began            time.Time // The search has first got its permit then.
+	began            time.Time // This is when the search first got a permit.
 	fetchesLeft      atomic.Int64
 	endSearch        func() // This and endLarge release permits, and are nil without them.
 	endLarge         func()

@@ -50,7 +50,7 @@ func (s *keySearch) pauseWithoutPermits(ctx context.Context, pause time.Duration
 	if left <= 0 {
 		return false
 	}
-	// The permits limit the memory of searches, so the node's limit for clients must stand in for them.
+	// Permits limit the memory of searches. Without one, the records count towards the node's memory for clients.
 	if held := s.heldBytes(); held > 0 {
 		if s.svc.Limits.Reserve(noWait, held) != nil {
 			return false

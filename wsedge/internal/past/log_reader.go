@@ -43,7 +43,7 @@ type LogReader struct {
 	kept      keptBatch
 	ahead     port.Candidates                                // This is what the index of keys has said of the records after at: see log_skip.go.
 	hasMissed bool                                           // The last candidate that the reader has passed had no record of its subject.
-	fetches   int                                            // It has taken the batches of so many.
+	fetches   int                                            // This counts the fetches whose batches the reader has taken.
 	maxGap    bridge.Offset                                  // This is that of the last batch.
 	emit      func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
 
