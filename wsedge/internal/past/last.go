@@ -312,6 +312,9 @@ func (s *keySearch) explain() (reason string) {
 			reason, because = t.limited, stoppedBecause[t.limited]
 			break
 		}
+		if reason == port.LastNoIndex { // Another partition's reason would hide records that the cluster serves.
+			continue
+		}
 		if len(t.records) == 0 && t.limited != "" && (isAtEnd || t.limited == port.LastNoIndex && len(s.tails) > 1) {
 			reason, because = t.limited, cmp.Or(stoppedBecause[t.limited], limitedBecause[t.limited])
 			if t.needsMaxSince && t.limited == port.SinceStart {

@@ -42,3 +42,30 @@ func TestEarlierPageTakesNothingWhileAPartitionIsBackfilled(t *testing.T) {
 		}
 	})
 }
+
+// limitedPartitions has two partitions, each of which ends the search for its own reason.
+type limitedPartitions struct {
+	backfilledPartition
+	reasons [2]string
+}
+
+func (b limitedPartitions) Earlier(_ context.Context, tp bridge.TopicPartition, _ []byte, at bridge.Position, _ int) (port.Earlier, error) {
+	return port.Earlier{From: at, Stops: true, Limited: b.reasons[tp.Partition]}, nil
+}
+
+// A client that is told of the cluster's start would not try since, which still finds what a full index has lost.
+func TestFullIndexIsNamedBeforeTheStart(t *testing.T) {
+	for _, reasons := range [][2]string{{port.LastNoIndex, port.SinceStart}, {port.SinceStart, port.LastNoIndex}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRoom(t)
+			r.svc.Backend = limitedPartitions{reasons: reasons}
+			r.svc.Cache.Log("t", 0).Reset(positionBefore(5))
+			r.svc.Cache.Log("t", 1).Reset(positionBefore(5))
+			subject, _ := protocol.ParseSubject("/t/k")
+			page, oe := r.svc.LastPage(t.Context(), &protocol.Op{Subject: subject, Last: 5})
+			if oe != nil || page.Limited != port.LastNoIndex {
+				t.Errorf("%v: the page is %+v, %v", reasons, page, oe)
+			}
+		})
+	}
+}
