@@ -100,6 +100,7 @@ func checkAgainstModel(t *testing.T, r *rand.Rand) {
 		}
 	}
 	cfg := Config{Dir: t.TempDir(), FileEntries: 100 + r.IntN([]int{300, 5000}[r.IntN(2)])}
+	seedSecret(t, r, cfg.Dir)
 	x, stop := start(t, cfg)
 	mayDamage := r.IntN(2) == 0
 	for range 80 {
@@ -108,6 +109,7 @@ func checkAgainstModel(t *testing.T, r *rand.Rand) {
 		switch step := r.IntN(10); {
 		case step == 0:
 			stop()
+			seedSecret(t, r, cfg.Dir)
 			x, stop = start(t, cfg)
 		case step == 1 && mayDamage:
 			damage(t, r, cfg.Dir)
@@ -120,6 +122,7 @@ func checkAgainstModel(t *testing.T, r *rand.Rand) {
 				isAdded[p][o] = true
 			}
 			time.Sleep(time.Duration(r.IntN(1500)) * time.Millisecond)
+			synctest.Wait() // A merge may have woken at the same moment.
 		}
 
 		p, from = r.IntN(partitions), r.IntN(offsets)
@@ -167,6 +170,17 @@ func checkAgainstModel(t *testing.T, r *rand.Rand) {
 				t.Fatalf("%q, as a prefix: %v, from %d to %d: got %v, want %v", key, isPrefix, from, to, got, want)
 			}
 			from = to
+		}
+	}
+}
+
+// seedSecret keeps the index from choosing its secret at random. Otherwise a seed would not reproduce its run, and the
+// hashes of two prefixes would now and then collide.
+func seedSecret(t *testing.T, r *rand.Rand, dir string) {
+	path := filepath.Join(dir, secretName)
+	if secret, _ := os.ReadFile(path); len(secret) != secretBytes {
+		if err := os.WriteFile(path, fmt.Appendf(nil, "%032d", r.Uint64()), 0o600); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
