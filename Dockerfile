@@ -8,7 +8,7 @@
 #     -e TIDEWIRE_KAFKA_BROKERS=kafka:9092 -e TIDEWIRE_KAFKA_TOPICS=prices tidewire
 
 # There are no cache mounts, because Docker without the plugin buildx refuses them.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

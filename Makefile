@@ -111,7 +111,7 @@ patient: # lint, python, blindfuzz and the checksums of modules, for as long as 
 .PHONY: js
 js: ## clients/js: install, build, lint it and the pages' scripts, test; says so and goes on where Node.js is missing, unless TIDEWIRE_TEST_NODE=required
 	@if ! command -v node >/dev/null || ! command -v npm >/dev/null; then \
-	  echo "NOT RUN: clients/js needs Node.js 20 or newer and npm (Debian: apt-get install nodejs npm)"; \
+	  echo "NOT RUN: clients/js needs Node.js 26 or newer and npm (Debian: apt-get install nodejs npm)"; \
 	  [ "$$TIDEWIRE_TEST_NODE" != required ]; \
 	else cd clients/js && npm ci --prefer-offline --ignore-scripts && npm test && node_modules/.bin/tsc -p ../../testdata/browser/tsconfig.my-orders-react.json; fi
 
@@ -340,7 +340,7 @@ old:
 
 # The pinned scanner is fetched like any module. Without its database, which is on the Internet, nothing was looked at: that is
 # said, and is no failure.
-VULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.9.0
+VULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
 .PHONY: vuln
 vuln: ## known vulnerabilities in what we call (govulncheck); says so and goes on where its database cannot be reached
 	@out=$$($(GO) run $(VULNCHECK) ./... 2>&1); status=$$?; echo "$$out"; \

@@ -63,10 +63,10 @@ install_packages() {
     )
   fi
 
-  # The client is for Node.js 20 and newer; a distribution may have an older one.
-  if needs_node && [ "$(node -p 'process.versions.node.split(".")[0]')" -lt 20 ]; then
+  # The client is for Node.js 26 and newer; a distribution may have an older one.
+  if needs_node && [ "$(node -p 'process.versions.node.split(".")[0]')" -lt 26 ]; then
     say "installing Node.js"
-    npm install --global --silent node@20
+    npm install --global --silent node@26
     hash -r
   fi
 

@@ -26,7 +26,7 @@ jobs:
         if: matrix.target == 'oldkafkas'
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
       # Each run gives the storms a hundred new seeds.
       - run: make ${{ matrix.target }} "SEEDS=$((GITHUB_RUN_NUMBER * 100 - 99))-$((GITHUB_RUN_NUMBER * 100))"
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2

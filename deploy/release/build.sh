@@ -17,7 +17,7 @@ installed=$(go env GOVERSION)
 printf '%s\n' "$patched" "${installed%%[ -]*}" | sort -V -C || die "this is $installed, but a release needs $patched or newer: install it, or set GOTOOLCHAIN=auto"
 tar=$(command -v gtar || command -v tar)
 "$tar" --version | grep -q GNU && command -v sha256sum >/dev/null || die "this needs GNU tar and sha256sum (macOS: brew install gnu-tar coreutils)"
-command -v npm >/dev/null || die "clients/js needs Node.js 20 or newer and npm"
+command -v npm >/dev/null || die "clients/js needs Node.js 26 or newer and npm"
 [ -z "$kotlin" ] || command -v mvn >/dev/null || die "clients/kotlin needs a JDK and Maven (KOTLIN= leaves it out)"
 
 tag=$(deploy/release/version.sh)

@@ -203,7 +203,7 @@ func (s *keySet) keysFor(ctx context.Context, t *jwt.Token) ([]crypto.PublicKey,
 func (s *keySet) find(t *jwt.Token) (keys []crypto.PublicKey) {
 	kid, named := t.Header[jwkset.HeaderKID]
 	for _, k := range *s.keys.Load() {
-		if m := k.Marshal(); !named || m.KID == kid && (m.ALG == "" || m.ALG.String() == t.Method.Alg()) {
+		if m := k.MarshalPublic(); !named || m.KID == kid && (m.ALG == "" || m.ALG.String() == t.Method.Alg()) {
 			keys = append(keys, k.Key())
 		}
 	}
@@ -243,9 +243,9 @@ func parseSet(body []byte) ([]jwkset.JWK, error) {
 			continue
 		}
 		// Drop the certificates that may come with a key. Only the key itself counts, and the
-		// library would fetch certificates from any address that the set names.
+		// library would refuse it for a fault in them.
 		m.X5U, m.X5C, m.X5T, m.X5TS256 = "", nil, "", ""
-		k, err := jwkset.NewJWKFromMarshal(m, jwkset.JWKMarshalOptions{}, jwkset.JWKValidateOptions{})
+		k, err := jwkset.NewJWKFromMarshal(m, jwkset.JWKReadOptions{})
 		if err == nil && isSigningKey(k.Key()) {
 			keys = append(keys, k)
 		}

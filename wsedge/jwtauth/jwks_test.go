@@ -58,11 +58,11 @@ func (p *provider) answer(h http.HandlerFunc) {
 // jwk returns a key as it is in a set. public is the key, or the bytes of a secret.
 func jwk(t *testing.T, kid string, public any, change ...string) json.RawMessage {
 	t.Helper()
-	k, err := jwkset.NewJWKFromKey(public, jwkset.JWKOptions{Metadata: jwkset.JWKMetadataOptions{KID: kid}, Marshal: jwkset.JWKMarshalOptions{Private: true}})
+	k, err := jwkset.NewJWKFromKey(public, jwkset.JWKOptions{Metadata: jwkset.JWKMetadataOptions{KID: kid}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw, err := json.Marshal(k.Marshal())
+	raw, err := json.Marshal(k.MarshalPrivate())
 	if err != nil {
 		t.Fatal(err)
 	}

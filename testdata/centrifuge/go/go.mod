@@ -1,6 +1,6 @@
 module github.com/tidewire/tidewire/testdata/centrifuge/go
 
-go 1.26.0
+go 1.27.0
 
 require github.com/centrifugal/centrifuge-go v0.12.1
 

@@ -281,7 +281,7 @@ func TestDockerfile(t *testing.T) {
 	if regexp.MustCompile(`(?m)^RUN +--`).Match(b) {
 		t.Error("RUN has a flag, which Docker refuses without buildx")
 	}
-	if from := regexp.MustCompile(`(?m)^FROM .*$`).FindAllString(string(b), -1); !slices.Equal(from, []string{"FROM golang:1.26 AS build", "FROM build AS build-demo", "FROM scratch AS demo", "FROM scratch"}) {
+	if from := regexp.MustCompile(`(?m)^FROM .*$`).FindAllString(string(b), -1); !slices.Equal(from, []string{"FROM golang:1.27 AS build", "FROM build AS build-demo", "FROM scratch AS demo", "FROM scratch"}) {
 		t.Errorf("stages %q: the last one is what is built without --target", from)
 	}
 	// `make reproducible` says something about the image's binaries only if both builds use the

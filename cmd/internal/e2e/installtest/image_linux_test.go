@@ -21,7 +21,7 @@ import (
 
 // The Dockerfile builds, and its image runs a node: as its own user, with its entry point, volume
 // and health check. buildah does this in a chroot, with no daemon and no registry, so the container
-// shares this machine's network, and golang:1.26 is a stand-in made of this machine's Go.
+// shares this machine's network, and golang:1.27 is a stand-in made of this machine's Go.
 func TestImage(t *testing.T) {
 	if os.Getenv("TIDEWIRE_TEST_DEPLOY") != "image" {
 		t.Skip("NOT RUN: `make image` runs this test, which needs root and buildah")
@@ -125,7 +125,7 @@ func output(t *testing.T, cmd *exec.Cmd) string {
 	return strings.TrimSpace(string(out))
 }
 
-// standInForGo makes an image under the name golang:1.26, with only a shell, mkdir and the CAs. It
+// standInForGo makes an image under the name golang:1.27, with only a shell, mkdir and the CAs. It
 // returns the flags that mount this machine's Go and its caches, so that nothing is downloaded.
 func (b *builder) standInForGo() (mounts []string) {
 	t := b.t
@@ -147,7 +147,7 @@ func (b *builder) standInForGo() (mounts []string) {
 		config = append(config, "--env", variable+"=/host/"+variable)
 	}
 	b.run(append(config, name)...)
-	b.run("commit", "--rm", name, "docker.io/library/golang:1.26")
+	b.run("commit", "--rm", name, "docker.io/library/golang:1.27")
 	return mounts
 }
 
