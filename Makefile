@@ -111,7 +111,7 @@ patient: # lint, python, blindfuzz and the checksums of modules, for as long as 
 .PHONY: js
 js: ## clients/js: install, build, lint it and the pages' scripts, test; says so and goes on where Node.js is missing, unless TIDEWIRE_TEST_NODE=required
 	@if ! command -v node >/dev/null || ! command -v npm >/dev/null; then \
-	  echo "NOT RUN: clients/js needs Node.js 26 or newer and npm (Debian: apt-get install nodejs npm)"; \
+	  echo "NOT RUN: clients/js needs Node.js 26 or newer and npm"; \
 	  [ "$$TIDEWIRE_TEST_NODE" != required ]; \
 	else cd clients/js && npm ci --prefer-offline --ignore-scripts && npm test && node_modules/.bin/tsc -p ../../testdata/browser/tsconfig.my-orders-react.json; fi
 
