@@ -149,8 +149,11 @@ func agree(t *testing.T, sent []byte, deflate bool) {
 		if n := len(got.messages); got.cutOff && len(theirs.messages) == n+1 {
 			theirs.messages = theirs.messages[:n] // the library takes such a message for complete
 		}
-		if c, ok := errors.AsType[websocket.CloseError](theirs.err); ok && !utf8.ValidString(c.Reason) {
-			theirs.code = 1002 // RFC 6455, section 8.1, demands UTF-8, and the library does not check it
+		if c, ok := errors.AsType[websocket.CloseError](theirs.err); ok && strings.ContainsRune(c.Reason, utf8.RuneError) {
+			// RFC 6455, section 8.1, demands UTF-8. The library replaces other bytes, so the reasons then differ.
+			if closed, ok := errors.AsType[*Closed](got.err); !ok || closed.Reason != c.Reason {
+				theirs.code = 1002
+			}
 		}
 		if got.alike >= 0 || strings.Contains(theirs.err.Error(), "not read to completion") { // the library fails at fragments after the last block, and our reader accepts them
 			n := min(len(got.messages), len(theirs.messages))

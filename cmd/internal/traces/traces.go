@@ -100,7 +100,10 @@ func Open(node, version string, log zerolog.Logger) (*Traces, error) {
 		sdktrace.WithResource(about),
 		sdktrace.WithSpanProcessor(&limitedProcessor{sdktrace.NewBatchSpanProcessor(t.exporter), t}),
 	}
-	if !slices.Contains(samplers, strings.ToLower(strings.TrimSpace(os.Getenv("OTEL_TRACES_SAMPLER")))) {
+	if sampler := strings.ToLower(strings.TrimSpace(os.Getenv("OTEL_TRACES_SAMPLER"))); !slices.Contains(samplers, sampler) {
+		if sampler != "" { // The library's error names neither the variable nor its value.
+			log.Warn().Msgf("unsupported sampler: %s: set OTEL_TRACES_SAMPLER to one of %s", sampler, strings.Join(samplers, ", "))
+		}
 		options = append(options, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(ratio))))
 	}
 	t.provider = sdktrace.NewTracerProvider(options...)

@@ -145,12 +145,19 @@ func trustedInJKS(content []byte, password string) (certs []*x509.Certificate, e
 func loadJKS(content []byte, password string) (keystore.KeyStore, error) {
 	store := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
 	// A JCEKS differs only in its first bytes, in the encryption of keys, and in entries for secret keys.
-	err := store.Load(bytes.NewReader(slices.Concat(jksMagic, content[len(jksMagic):])), jksPassword(password))
+	jks := slices.Concat(jksMagic, content[len(jksMagic):])
+	err := store.Load(bytes.NewReader(jks), jksPassword(password))
 	switch {
 	case err == nil:
 		return store, nil
 	case err.Error() == "got invalid digest": // the library has no sentinel for this
-		return store, checkJKSDigest(content, password)
+		// The library returns no entry without the right digest, but Java reads a trust store without its password.
+		body := jks[:len(jks)-sha1.Size]
+		err = store.Load(bytes.NewReader(slices.Concat(body, jksDigest(body, ""))), nil)
+		if err != nil || !bytes.HasSuffix(content, jksDigest(content[:len(body)], password)) {
+			return store, errStorePassword
+		}
+		return store, nil
 	case bytes.HasPrefix(content, jceksMagic):
 		return store, errJCEKS
 	}
@@ -159,15 +166,12 @@ func loadJKS(content []byte, password string) (keystore.KeyStore, error) {
 
 var errJCEKS = errors.New("the store is a JCEKS with keys: " + convertStore)
 
-// checkJKSDigest checks the password where the library cannot: for a JCEKS, and beyond Latin-1.
-func checkJKSDigest(content []byte, password string) error {
+// jksDigest returns the last bytes of a store. The library cannot check them for a JCEKS, or beyond Latin-1.
+func jksDigest(body []byte, password string) []byte {
 	const salt = "Mighty Aphrodite" // It is part of the format.
 	encoded, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune(password)))
-	digest := sha1.Sum(slices.Concat(encoded, []byte(salt), content[:len(content)-sha1.Size]))
-	if !bytes.HasSuffix(content, digest[:]) {
-		return errStorePassword
-	}
-	return nil
+	digest := sha1.Sum(slices.Concat(encoded, []byte(salt), body))
+	return digest[:]
 }
 
 // jksPassword encodes a password for the library, which takes each byte for a character.
