@@ -111,10 +111,12 @@ function installAndUse(dir, spec) {
     execFileSync(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', '.'], { cwd: dir, stdio: 'inherit' });
   };
   tsc({ module: 'node16' }); // use.cts is CommonJS there
-  tsc({ module: 'commonjs', moduleResolution: 'node10' }); // reads no exports
+  // TypeScript 6 deprecates node10, which reads no exports, but applications still have it.
+  const node10 = { moduleResolution: 'node10', ignoreDeprecations: '6.0' };
+  tsc({ module: 'commonjs', ...node10 });
   tsc({ module: 'esnext', moduleResolution: 'bundler' });
   // The frameworks are not installed, so the declarations that name them are not checked.
-  for (const moduleResolution of ['node10', 'bundler']) tsc({ module: 'esnext', moduleResolution, skipLibCheck: true }, ['entries.ts']);
+  for (const resolution of [node10, { moduleResolution: 'bundler' }]) tsc({ module: 'esnext', ...resolution, skipLibCheck: true }, ['entries.ts']);
   const call = "console.log(subject('orders', '50%'), subject === (await import('tidewire')).subject)";
   assert.equal(run(process.execPath, ['--input-type=module', '-e', `import { subject } from 'tidewire'; ${call}`]).trim(), '/orders/50%25 true');
   assert.equal(run(process.execPath, ['--input-type=commonjs', '-e', `const { subject } = require('tidewire'); (async () => ${call})()`]).trim(), '/orders/50%25 true');
