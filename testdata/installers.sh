@@ -10,9 +10,8 @@ trap 'rm -rf "$tmp"' EXIT
 tools=${TOOLS:-$tmp/tools}
 if [ ! -x "$tools/node_modules/.bin/pnpm" ]; then
   mkdir -p "$tools"
-  # The newest npm needs a recent Node.js.
-  echo '{"private":true,"allowScripts":{"node":true,"pnpm":true}}' >"$tools/package.json"
-  (cd "$tools" && npm install --no-audit --no-fund node@24 npm@latest pnpm@latest)
+  echo '{"private":true,"allowScripts":{"pnpm":true}}' >"$tools/package.json"
+  (cd "$tools" && npm install --no-audit --no-fund npm@latest pnpm@latest)
 fi
 export PATH=$tools/node_modules/.bin:$PATH
 

@@ -37,8 +37,8 @@ s.on('message', async (m) => {
 // Node.js is missing, it skips the test.
 func pageScript(t *testing.T, text string, args ...string) *exec.Cmd {
 	t.Helper()
-	if exec.Command("node", "--experimental-websocket", "-e", "new WebSocket('ws://127.0.0.1:1').onerror = () => {}").Run() != nil {
-		t.Skip("NOT RUN: the page's scripts need Node.js 20.10 or newer")
+	if exec.Command("node", "-e", "WebSocket").Run() != nil {
+		t.Skip("NOT RUN: the page's scripts need Node.js 26 or newer")
 	}
 	dir := t.TempDir()
 	files := map[string][]byte{"run.js": []byte(text), "package.json": []byte(`{"type":"module"}`)}
@@ -54,9 +54,7 @@ func pageScript(t *testing.T, text string, args ...string) *exec.Cmd {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), "node", append([]string{"--experimental-websocket", filepath.Join(dir, "run.js")}, args...)...)
-	cmd.Env = append(os.Environ(), "NODE_NO_WARNINGS=1")
-	return cmd
+	return exec.CommandContext(t.Context(), "node", append([]string{filepath.Join(dir, "run.js")}, args...)...)
 }
 
 // counted is what a script prints.

@@ -7,7 +7,7 @@ out=$(cd "$1" && pwd)
 cd "$(dirname "$0")/../.."
 
 if ! command -v npm >/dev/null; then
-  echo "The helpdesk needs Node.js 20 or newer and npm (Debian: apt-get install nodejs npm)." >&2
+  echo "The helpdesk needs Node.js 26 or newer and npm." >&2
   exit 1
 fi
 (

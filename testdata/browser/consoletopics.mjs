@@ -82,7 +82,7 @@ async function runSnippets(it, page, wanted) {
     await page.getByRole('button', { name: 'Copy' }).click();
     await page.getByRole('button', { name: 'Copied' }).waitFor();
     const code = await page.evaluate(() => navigator.clipboard.readText());
-    const [program, ...args] = language === 'JavaScript' ? ['node', '--experimental-websocket', '--input-type=module', '-e'] : ['sh', '-c'];
+    const [program, ...args] = language === 'JavaScript' ? ['node', '--input-type=module', '-e'] : ['sh', '-c'];
     // Within the client's package, "tidewire" names that package.
     const output = await readUntil(spawn(program, [...args, code], { cwd: it.args.examples, env, detached: true }), wanted);
     it.check(output.includes(wanted), `${code}\nprints: ${output}`);

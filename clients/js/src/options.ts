@@ -2,11 +2,11 @@ import type { Shape } from './mistakes.js';
 import type { Store } from './store.js';
 
 /**
- * The part of the WebSocket interface that the client uses. It exists in browsers, React Native, Node.js 22 and newer,
- * and the package `ws`.
+ * The part of the WebSocket interface that the client uses. It exists in browsers, React Native, Node.js and the
+ * package `ws`.
  *
  * @example
- * import WebSocket from 'ws'; // Node 20
+ * import WebSocket from 'ws';
  * const k = new Tidewire({ nodes, WebSocket });
  */
 export interface WebSocketLike {
@@ -50,7 +50,7 @@ export interface Options {
    * token in a URL.
    */
   token?: string | null | (() => string | null | undefined | Promise<string | null | undefined>);
-  /** The WebSocket to use if the environment has none. For Node.js before 22, use that of the package `ws`. */
+  /** The WebSocket to use instead of the environment's, such as that of the package `ws`. */
   WebSocket?: new (url: string, protocol: string) => WebSocketLike;
   /**
    * Try the nodes in the order given. By default the client chooses each one at random, so that many clients spread over

@@ -15,8 +15,8 @@ import { useSubscription } from '../examples/react/useSubscription.js';
 const cwd = fileURLToPath(new URL('../', import.meta.url));
 
 // run runs a module in its own process, which must end by itself, and returns what it printed.
-async function run(code, ...options) {
-  const { stdout } = await promisify(execFile)(process.execPath, [...options, '--input-type=module', '-e', `import { Tidewire } from 'tidewire'; ${code}`], { cwd, timeout: 20_000 });
+async function run(code) {
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', `import { Tidewire } from 'tidewire'; ${code}`], { cwd, timeout: 20_000 });
   return stdout.trim();
 }
 
@@ -25,9 +25,7 @@ test('a client that is created on a server does not connect, and does not keep t
   t.after(() => node.close());
   await once(node, 'listening');
   const make = `const k = new Tidewire({ nodes: ['127.0.0.1:${node.address().port}'], token: () => localStorage.token }); k.on('denied', () => {}); console.log(k.state);`;
-  // Node.js 22 has a WebSocket, and 20 has one with this flag.
-  const flag = '--experimental-websocket';
-  if (process.allowedNodeEnvironmentFlags.has(flag)) assert.equal(await run(make, flag), 'connecting');
+  assert.equal(await run(`delete globalThis.WebSocket; ${make}`), 'connecting');
   assert.equal(await run(make), 'connecting');
 });
 
@@ -83,11 +81,9 @@ test('a process ends after close() although the server does not answer any more'
   });
   await once(node, 'listening');
   const host = `127.0.0.1:${node.address().port}`;
-  const flag = '--experimental-websocket';
-  const flags = process.allowedNodeEnvironmentFlags.has(flag) ? [flag] : [];
   // If the token comes from the same host, the WebSocket may use the connection of that request.
   for (const token of ['undefined', `() => fetch('http://${host}/token').then((r) => r.text()).then(() => null)`]) {
-    const out = await run(`const k = new Tidewire({ nodes: ['${host}'], token: ${token} }); k.on('live', () => k.close().then(() => console.log('closed')));`, ...flags);
+    const out = await run(`const k = new Tidewire({ nodes: ['${host}'], token: ${token} }); k.on('live', () => k.close().then(() => console.log('closed')));`);
     assert.equal(out, 'closed');
   }
   const began = performance.now();

@@ -2,7 +2,6 @@
 // What it reads and which variables it takes, ../run.sh says.
 import { readFile } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
-import WebSocket from 'ws';
 
 const [url, ...channels] = process.argv.slice(2);
 const { SDK_PROTOBUF, SDK_TOKEN, SDK_OLD, SDK_DATA, SDK_FILTER } = process.env;
@@ -14,7 +13,6 @@ const read = (data) => (SDK_PROTOBUF ? JSON.parse(new TextDecoder().decode(data)
 const written = (json) => (SDK_PROTOBUF ? new TextEncoder().encode(json) : JSON.parse(json));
 
 const client = new Centrifuge(url, {
-  websocket: WebSocket, // a browser, React Native and Node.js from 22 on have their own
   timeout: 30000, // the machine may be busy
   getToken: SDK_TOKEN ? async () => (await readFile(SDK_TOKEN, 'utf8')).trim() : null, // undefined would count as a function
 });

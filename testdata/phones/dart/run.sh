@@ -53,9 +53,9 @@ END
   dart run --verbosity error bin/orders.dart "$2" | tee native.txt
 
   # Node.js has a browser's WebSocket and fetch.
-  need node "Debian: apt-get install nodejs"
+  need node "Node.js 26 or newer"
   dart compile js -O1 -Dnode="$2" bin/web.dart -o web.js >&2
-  node --experimental-websocket -e 'globalThis.self = globalThis; require("./web.js")' | diff native.txt - >&2
+  node -e 'globalThis.self = globalThis; require("./web.js")' | diff native.txt - >&2
 }
 
 main "$@"

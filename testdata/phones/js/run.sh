@@ -6,7 +6,7 @@ toolchain=js
 megabytes=0
 outputs+=("$root/clients/js/node_modules/.package-lock.json")
 
-install() { need npm "Debian: apt-get install nodejs npm"; }
+install() { need npm "it comes with Node.js 26"; }
 
 build() {
   cd "$root/clients/js"

@@ -1,13 +1,12 @@
 // A worker: reads a topic, keeps its place in a file, and publishes what it made of each record. Stopped and
-// started again it goes on where it was. With Node 20 it needs the package ws; later ones have a WebSocket.
+// started again it goes on where it was.
 //
 //   node examples/worker/worker.js 127.0.0.1:8080 127.0.0.1:8180
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { Tidewire, parseSubject, subject } from 'tidewire';
 
 const { TOPIC = 'prices', OUT = 'chat', PLACE = 'worker.place.json' } = process.env;
-const WebSocket = globalThis.WebSocket ?? (await import('ws')).default;
-const k = new Tidewire({ nodes: process.argv.slice(2), WebSocket });
+const k = new Tidewire({ nodes: process.argv.slice(2) });
 k.on('connecting', ({ error, retryMs }) => console.error(`${error.message}; next try in ${Math.round(retryMs)} ms`));
 
 const file = {

@@ -55,7 +55,7 @@ function tidectl(sub, target) {
 
 /** @type {Record<string, {write: (sub: Subscription, target: Target) => string, note: string}>} */
 export const LANGUAGES = {
-  JavaScript: { write: javaScript, note: 'The client reconnects and resumes by itself. Node.js 20 needs --experimental-websocket.' },
+  JavaScript: { write: javaScript, note: 'The client reconnects and resumes by itself.' },
   curl: {
     write: (sub, target) => `curl -sSN${tokenHeader(target)} ${shellWord(`${target.address}/sse?${query(sub)}`)}`,
     note: 'These are Server-Sent Events. A stream may cover at most 256 partitions.',

@@ -42,7 +42,7 @@ func findBrowser(t *testing.T) *browser {
 		if named != "" {
 			t.Fatalf("TIDEWIRE_TEST_BROWSER=%s: %s", named, what)
 		}
-		fmt.Fprintf(os.Stderr, "\n*** NOT RUN: the tests in a real browser: %s\n*** (apt-get install chromium-headless-shell nodejs npm; TIDEWIRE_TEST_BROWSER names another browser, or =required makes this a failure)\n\n", what)
+		fmt.Fprintf(os.Stderr, "\n*** NOT RUN: the tests in a real browser: %s\n*** (Node.js 26, and apt-get install chromium-headless-shell; TIDEWIRE_TEST_BROWSER names another browser, or =required makes this a failure)\n\n", what)
 		t.Skip("NOT RUN: " + what)
 	}
 	if testing.Short() && named == "" {

@@ -67,7 +67,7 @@ func TestReadmeNewcomer(t *testing.T) {
 		write(t, filepath.Join(dir, "package.json"), `{"private":true}`)
 		write(t, filepath.Join(dir, "list.mjs"), listScript)
 		install := terminal.Blocks(t, root+"clients/js/README.md", "## Install")[0]
-		app := terminal.Start(t, dir, env, install+"node --experimental-websocket list.mjs "+address(0))
+		app := terminal.Start(t, dir, env, install+"node list.mjs "+address(0))
 		app.Until(t, `^list: /orders/[a-z]+/\d+=[a-z]+ /orders/`, 1)
 	})
 	t.Run("Go", func(t *testing.T) {

@@ -31,7 +31,7 @@ func needNode(t testing.TB) {
 	}
 	for _, tool := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			missing(tool + " is not installed (Debian: apt-get install nodejs npm)")
+			missing(tool + " is not installed (Node.js 26 or newer)")
 		}
 	}
 	if _, err := os.Stat(filepath.Join(clientDir, "node_modules", "ws")); err != nil {
@@ -40,7 +40,7 @@ func needNode(t testing.TB) {
 }
 
 // install returns the folder of a new project that has the packed client. The project also has the
-// package ws, because Node.js before version 22 has no WebSocket.
+// package ws, with which scripts cut connections and hold back frames.
 func install(t testing.TB) string {
 	t.Helper()
 	needNode(t)

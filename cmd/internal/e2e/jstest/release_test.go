@@ -71,7 +71,7 @@ func TestReleaseShowsAList(t *testing.T) {
 	), `./tidewire & until ./tidewire healthcheck --ready; do kill -0 $!; sleep 0.2; done; echo ready; wait`)
 	node.Until(t, `^ready$`, 1)
 
-	app := terminal.Start(t, dir, env, "exec node --experimental-websocket list.mjs "+addr(0))
+	app := terminal.Start(t, dir, env, "exec node list.mjs "+addr(0))
 	app.Until(t, `^list: /orders/1=new /orders/2=paid$`, 1)
 	order("1", "sent")
 	app.Until(t, `^list: /orders/1=sent /orders/2=paid$`, 1)

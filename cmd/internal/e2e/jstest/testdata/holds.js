@@ -1,14 +1,13 @@
 // Anna holds a key, and Ben watches who is there. It prints the node of Anna's that the test must kill, then what Ben has seen.
 //
 // node holds.js '["127.0.0.1:8080"]'
-import WebSocket from 'ws';
 import { Tidewire } from 'tidewire';
 
 const nodes = JSON.parse(process.argv[2]);
 const until = async (isTrue) => {
   while (!isTrue()) await new Promise((resolve) => setTimeout(resolve, 10));
 };
-const [anna, ben] = [nodes, nodes.slice(1)].map((own) => new Tidewire({ nodes: own, inOrder: true, WebSocket }));
+const [anna, ben] = [nodes, nodes.slice(1)].map((own) => new Tidewire({ nodes: own, inOrder: true }));
 const people = ben.list('/presence/1/*', { store: false });
 people.subscribe(() => {});
 const here = anna.hold('/presence/1/anna', 'viewing');

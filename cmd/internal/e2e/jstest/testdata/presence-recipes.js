@@ -1,7 +1,6 @@
 // Runs the recipes of docs/presence.md, and prints what each has seen.
 //
 // node presence-recipes.js '{"nodes":["127.0.0.1:8080"],"source":"export function …"}'
-import WebSocket from 'ws';
 import { Tidewire } from 'tidewire';
 
 const { nodes, source } = JSON.parse(process.argv[2]);
@@ -10,7 +9,7 @@ const until = async (isTrue) => {
   while (!isTrue()) await new Promise((resolve) => setTimeout(resolve, 10));
 };
 const print = (words) => console.log(JSON.stringify(words));
-const [backend, page, reloaded] = [0, 1, 2].map(() => new Tidewire({ nodes, WebSocket }));
+const [backend, page, reloaded] = [0, 1, 2].map(() => new Tidewire({ nodes }));
 
 // The reload takes longer than the first delay, and is far shorter than the second.
 const [hasty, calm] = [[], []];

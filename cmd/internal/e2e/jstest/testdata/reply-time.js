@@ -2,11 +2,10 @@
 //
 // node reply-time.js 127.0.0.1:8080 UNANSWERED ROUNDS
 import { setTimeout as sleep } from 'node:timers/promises';
-import WebSocket from 'ws';
 import { Tidewire } from 'tidewire';
 
 const [node, unanswered, rounds] = process.argv.slice(2);
-const k = new Tidewire({ nodes: [node], WebSocket, replies: '/replies/app' });
+const k = new Tidewire({ nodes: [node], replies: '/replies/app' });
 for (let i = 0; i < Number(unanswered); i++) k.request(`/commands/slow${i}`, 1).catch(() => {});
 while (k.pending.some((request) => request.state !== 'sent')) await sleep(10);
 

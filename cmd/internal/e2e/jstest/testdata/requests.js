@@ -4,7 +4,6 @@
 // node requests.js '{"start":"offline","nodes":["127.0.0.1:8080"],"store":"/a/folder","tokens":{"anna":"…"}}'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import WebSocket from 'ws';
 import { subject, Tidewire } from 'tidewire';
 
 const { start, nodes, store: folder, tokens } = JSON.parse(process.argv[2]);
@@ -20,7 +19,7 @@ const store = {
   getAllKeys: () => readdirSync(folder).map(decodeURIComponent),
 };
 const stored = (part) => store.getAllKeys().filter((key) => key.includes(`/${part}/`)).length;
-const open = (user, options) => new Tidewire({ nodes, WebSocket, token: tokens[user], replies: subject('replies', user), ...options });
+const open = (user, options) => new Tidewire({ nodes, token: tokens[user], replies: subject('replies', user), ...options });
 const outcome = (request) => request.then((reply) => reply.value, (error) => error.code);
 const ask = (k, text, options) => outcome(k.request('/commands/7', text, options));
 const five = (name) => [1, 2, 3, 4, 5].map((n) => `${name} ${n}`);
