@@ -36,16 +36,23 @@ export function noteSockets(): void {
 export function hold(ws: WebSocketLike): (atOnce: boolean) => void {
   let own: Pick<Socket, 'destroy' | 'unref'> | undefined = ws.terminate && { unref: () => {}, destroy: () => ws.terminate?.() }; // the package `ws` would wait 30 seconds for the server
   const off = (): unknown => channels()?.unsubscribe('undici:websocket:open', opened);
-  // Older versions of Node.js do not report whose address it is. But the WebSocket to which it belongs is open right
-  // after the report.
-  const opened = ({ address }: any): void => queueMicrotask(() => {
+  let isShared = false;
+  // The report names the WebSocket of Node.js, which the application's own class may wrap. But the one to which the
+  // address belongs is open right after the report.
+  const opened = ({ address, handshakeResponse }: any): void => queueMicrotask(() => {
     if (ws.readyState !== 1) return;
+    isShared = !own && handshakeResponse?.status === 200; // Only HTTP/2 opens a WebSocket with this status.
     own ??= [...(sockets ?? [])].find((s) => s.address().port === address.port && s.address().address === address.address);
     off();
   });
   channels()?.subscribe('undici:websocket:open', opened);
   return (atOnce) => {
     off();
+    if (isShared) {
+      // Other WebSockets and requests use this socket too, so it is destroyed only if the close gets no answer.
+      (setTimeout(() => ws.readyState === 3 || own?.destroy(), CLOSE_TIMEOUT_MS) as any).unref?.();
+      return;
+    }
     own?.unref();
     if (own) (setTimeout(() => own?.destroy(), atOnce ? 0 : CLOSE_TIMEOUT_MS) as any).unref?.();
   };

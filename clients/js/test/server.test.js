@@ -2,7 +2,8 @@
 // are loaded run there too.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createHash } from 'node:crypto';
+import { X509Certificate, createHash, generateKeyPairSync, sign } from 'node:crypto';
+import { createSecureServer } from 'node:http2';
 import { createServer } from 'node:net';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
@@ -90,3 +91,45 @@ test('a process ends after close() although the server does not answer any more'
   await run(`import WebSocket from 'ws'; const k = new Tidewire({ nodes: ['${host}'], WebSocket }); k.on('live', () => k.close());`);
   assert.ok(performance.now() - began < 15_000, 'close() waited for the server');
 });
+
+// certificate returns the options of a TLS server. Node.js cannot issue a certificate, so this writes the DER of one.
+function certificate() {
+  const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+  const der = (tag, ...parts) => {
+    const body = Buffer.concat(parts);
+    return Buffer.from([tag, ...(body.length < 128 ? [] : [0x81]), body.length, ...body]);
+  };
+  const algorithm = Buffer.from('300506032b6570', 'hex');
+  const [name, time] = [der(0x30), der(0x17, Buffer.from('200101000000Z'))];
+  const body = der(0x30, der(0x02, Buffer.of(1)), algorithm, name, der(0x30, time, time), name, publicKey.export({ type: 'spki', format: 'der' }));
+  const cert = new X509Certificate(der(0x30, body, algorithm, der(0x03, Buffer.of(0), sign(null, body, privateKey))));
+  return { cert: cert.toString(), key: privateKey.export({ type: 'pkcs8', format: 'pem' }) };
+}
+
+// Node.js opens WebSockets over HTTP/2 where a proxy such as HAProxy offers that, and then they share one connection.
+for (const answers of [true, false]) {
+  test(`over HTTP/2, close() ${answers ? 'leaves the connection to its other users' : 'ends the process although the server does not answer'}`, async (t) => {
+    const proxy = createSecureServer({ ...certificate(), settings: { enableConnectProtocol: true } }).listen(0, '127.0.0.1');
+    t.after(() => proxy.close());
+    proxy.on('stream', (stream, headers) => {
+      stream.on('error', () => {});
+      stream.respond({ 'sec-websocket-protocol': 'tidewire.v1.json' });
+      // The request outlasts the second that the client gives a server to answer a close.
+      if (headers[':method'] === 'GET') return void setTimeout(() => stream.end('whole'), 2500);
+      const text = JSON.stringify({ op: 'welcome', version: 1, node: 'n', session: 's', auth: 'none' });
+      stream.write(Buffer.from([0x81, text.length, ...Buffer.from(text)]));
+      stream.on('data', (frame) => answers && frame[0] === 0x88 && stream.end(Buffer.from([0x88, 0])));
+    });
+    await once(proxy, 'listening');
+    const host = `127.0.0.1:${proxy.address().port}`;
+    const out = await run(`
+      process.env.NODE_TLS_REJECT_UNAUTHORIZED = '0';
+      const k = new Tidewire({ nodes: ['wss://${host}'] });
+      await new Promise((resolve) => k.on('live', resolve));
+      const response = ${answers} && await fetch('https://${host}/');
+      await k.close();
+      console.log(response ? await response.text() : 'closed');
+    `);
+    assert.equal(out, answers ? 'whole' : 'closed');
+  });
+}
