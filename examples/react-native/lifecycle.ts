@@ -8,7 +8,7 @@ NetInfo.configure({ reachabilityShouldRun: () => false });
 /** Keeps the client connected while the app is shown, and tells it of new networks. Returns a function that ends both. */
 export function followApp(client: Tidewire): () => void {
   let handle: KeepConnected | undefined;
-  const onAppState = (state: string | null) => {
+  const onAppState = (state?: string | null) => {
     // iOS reports `inactive` for Face ID and Control Center, and the connection is still good after them.
     if (state !== 'background') {
       handle ??= client.keepConnected();

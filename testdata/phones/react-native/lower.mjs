@@ -1,5 +1,5 @@
 // lower.mjs TOOLS BUNDLE prints the bundle in the syntax of Hermes 0.12, the newest version whose VM is published as a
-// program. That VM has no classes, block scopes or async functions. The Hermes of React Native 0.86 has them all.
+// program. That VM has no classes, block scopes or async functions. The Hermes of React Native 0.89 has them all.
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 

@@ -6,7 +6,7 @@ toolchain=react-native-$(cksum <"$here/package-lock.json" | cut -d' ' -f1)
 megabytes=700
 
 install() {
-  need npm "Debian: apt-get install nodejs npm"
+  need npm "it comes with Node.js 26"
   mkdir -p "$1"
   cp "$here"/{package.json,package-lock.json,.npmrc} "$1"
   (cd "$1" && npm ci --prefer-offline --ignore-scripts --loglevel=error)
