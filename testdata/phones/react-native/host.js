@@ -25,11 +25,13 @@
     return (bits.match(/.{8}/g) ?? []).map((byte) => String.fromCharCode(parseInt(byte, 2))).join('');
   };
 
+  let frozenAt;
   const pixels = { width: 1080, height: 2400, scale: 3, fontScale: 1, densityDpi: 480 };
   const listeners = { addListener: nothing, removeListeners: nothing };
   const modules = {
     NativeMicrotasksCxx: { queueMicrotask: (f) => void microtasks.push(f) },
-    PlatformConstants: { getConstants: () => ({ reactNativeVersion: { major: 0, minor: 86, patch: 3 }, Version: 35 }) },
+    NativePerformanceCxx: { now: () => frozenAt ?? Date.now() },
+    PlatformConstants: { getConstants: () => ({ reactNativeVersion: { major: 0, minor: 89, patch: 1 }, Version: 35 }) },
     DeviceInfo: { getConstants: () => ({ Dimensions: { windowPhysicalPixels: pixels, screenPhysicalPixels: pixels } }) },
     SourceCode: { getConstants: () => ({ scriptURL: 'assets://index.android.bundle' }) },
     ExceptionsManager: { reportException: ({ message, stack }) => native('error')(`${message} in ${stack.map(({ methodName }) => methodName).join(' < ')}`) },
@@ -72,9 +74,7 @@
     return id;
   };
   const clearTimer = (id) => void (callbacks.delete(id) && native('deleteTimer')(id));
-  let frozenAt;
   Object.assign(globalThis, {
-    nativePerformanceNow: () => frozenAt ?? Date.now(),
     RN$Bridgeless: true,
     RN$registerCallableModule: nothing,
     __nativeComponentRegistry__hasComponent: () => true,
