@@ -42,7 +42,7 @@
     SoundManager: { playTouchSound: nothing },
     // A feature flag without a native value has the default of React Native's JavaScript.
     NativeReactNativeFeatureFlagsCxx: new Proxy({}, { get: () => nothing }),
-    NativeDOMCxx: { linkRootNode: () => ({}) },
+    NativeDOMCxx: { linkRootNode: () => ({}), getParentNode: ({ tag }) => parentsOf(tag, root)[0]?.handle },
     ImageLoader: {},
     Networking: listeners,
   };
@@ -53,6 +53,8 @@
   const clone = (node, children, props) => ({ ...node, children, props: { ...node.props, ...props } });
   const textOf = (node) => node.props.text ?? node.children.map(textOf).join('');
   const texts = (node) => (node.name === 'RCTText' ? [node] : node.children.flatMap(texts));
+  const parentsOf = (tag, nodes) => nodes.flatMap((node) => (
+    node.children.some((child) => child.tag === tag) ? [node] : parentsOf(tag, node.children)));
   const fabric = {
     createNode: (tag, name, rootTag, props, handle) => ({ tag, name, props: props ?? {}, handle, children: [] }),
     cloneNodeWithNewChildren: (node) => clone(node, []),
