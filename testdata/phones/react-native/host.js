@@ -25,11 +25,13 @@
     return (bits.match(/.{8}/g) ?? []).map((byte) => String.fromCharCode(parseInt(byte, 2))).join('');
   };
 
+  let frozenAt;
   const pixels = { width: 1080, height: 2400, scale: 3, fontScale: 1, densityDpi: 480 };
   const listeners = { addListener: nothing, removeListeners: nothing };
   const modules = {
     NativeMicrotasksCxx: { queueMicrotask: (f) => void microtasks.push(f) },
-    PlatformConstants: { getConstants: () => ({ reactNativeVersion: { major: 0, minor: 86, patch: 3 }, Version: 35 }) },
+    NativePerformanceCxx: { now: () => frozenAt ?? Date.now() },
+    PlatformConstants: { getConstants: () => ({ reactNativeVersion: { major: 0, minor: 89, patch: 1 }, Version: 35 }) },
     DeviceInfo: { getConstants: () => ({ Dimensions: { windowPhysicalPixels: pixels, screenPhysicalPixels: pixels } }) },
     SourceCode: { getConstants: () => ({ scriptURL: 'assets://index.android.bundle' }) },
     ExceptionsManager: { reportException: ({ message, stack }) => native('error')(`${message} in ${stack.map(({ methodName }) => methodName).join(' < ')}`) },
@@ -40,7 +42,7 @@
     SoundManager: { playTouchSound: nothing },
     // A feature flag without a native value has the default of React Native's JavaScript.
     NativeReactNativeFeatureFlagsCxx: new Proxy({}, { get: () => nothing }),
-    NativeDOMCxx: { linkRootNode: () => ({}) },
+    NativeDOMCxx: { linkRootNode: () => ({}), getParentNode: ({ tag }) => parentsOf(tag, root)[0]?.handle },
     ImageLoader: {},
     Networking: listeners,
   };
@@ -51,6 +53,8 @@
   const clone = (node, children, props) => ({ ...node, children, props: { ...node.props, ...props } });
   const textOf = (node) => node.props.text ?? node.children.map(textOf).join('');
   const texts = (node) => (node.name === 'RCTText' ? [node] : node.children.flatMap(texts));
+  const parentsOf = (tag, nodes) => nodes.flatMap((node) => (
+    node.children.some((child) => child.tag === tag) ? [node] : parentsOf(tag, node.children)));
   const fabric = {
     createNode: (tag, name, rootTag, props, handle) => ({ tag, name, props: props ?? {}, handle, children: [] }),
     cloneNodeWithNewChildren: (node) => clone(node, []),
@@ -72,9 +76,7 @@
     return id;
   };
   const clearTimer = (id) => void (callbacks.delete(id) && native('deleteTimer')(id));
-  let frozenAt;
   Object.assign(globalThis, {
-    nativePerformanceNow: () => frozenAt ?? Date.now(),
     RN$Bridgeless: true,
     RN$registerCallableModule: nothing,
     __nativeComponentRegistry__hasComponent: () => true,
