@@ -66,8 +66,8 @@ const plainLogin = "org.apache.kafka.common.security.plain.PlainLoginModule requ
 
 func startKafka(t *testing.T, id string) *kafkatest.Cluster {
 	k := kafkatest.Start(t, kafkatest.Options{SASL: true, ClusterID: id, Config: map[string]string{
-		"authorizer.class.name":                     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"super.users":                               "User:ANONYMOUS;User:admin",
+		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users":           "User:ANONYMOUS;User:admin",
 		"listener.name.sasl.plain.sasl.jaas.config": plainLogin + ` user_admin="planted";`,
 		// A broker that misses its heartbeats on a busy machine would give up its partitions.
 		"broker.session.timeout.ms": "120000",
