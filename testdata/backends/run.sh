@@ -7,8 +7,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-python3 -c 'import ensurepip' 2>/dev/null || {
-  echo "run.sh: needs Python with venv, which is not installed (Debian: apt-get install python3-venv)" >&2
+python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || {
+  echo "run.sh: needs Python 3.15 or newer with venv, which is not installed" >&2
   exit 3
 }
 
@@ -30,6 +30,6 @@ if [ "${1:-}" != lint ]; then
   echo "$dir/bin/python"
   exit
 fi
-"$dir/bin/ruff" check --no-cache --line-length 120 --select E,F,W,I,B,UP,ANN $example
-"$dir/bin/ruff" format --no-cache --line-length 120 --diff $example
-"$dir/bin/python" -m mypy --strict --cache-dir "$dir/mypy-cache" $example
+"$dir/bin/ruff" check --no-cache --target-version py315 --line-length 120 --select E,F,W,I,B,UP,ANN $example
+"$dir/bin/ruff" format --no-cache --target-version py315 --line-length 120 --diff $example
+"$dir/bin/python" -m mypy --strict --python-version 3.15 --cache-dir "$dir/mypy-cache" $example

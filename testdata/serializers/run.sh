@@ -7,19 +7,21 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
-python3 -c 'import ensurepip' 2>/dev/null || {
-  echo "run.sh: needs Python with venv, which is not installed (Debian: apt-get install python3-venv)" >&2
+# Tink has no wheel for Python 3.15 yet, so this folder names an older one.
+python=python$(cat .python-version)
+"$python" -c 'import ensurepip' 2>/dev/null || {
+  echo "run.sh: needs $python with venv, which is not installed" >&2
   exit 3
 }
 
 cache=${XDG_CACHE_HOME:-${HOME:?set HOME or XDG_CACHE_HOME}/.cache}/tidewire/serializers
-dir=$cache/$({ python3 -V && cat requirements.txt; } | cksum | tr ' ' -)
+dir=$cache/$({ "$python" -V && cat requirements.txt; } | cksum | tr ' ' -)
 if [ ! -d "$dir" ]; then
   # The folder appears complete or not at all, also if two processes install at once.
   mkdir -p "$cache"
   work=$(mktemp -d "$cache/.install.XXXXXX")
   trap 'rm -rf "$work"' EXIT
-  python3 -m venv "$work"
+  "$python" -m venv "$work"
   "$work/bin/python" -m pip install --quiet --disable-pip-version-check -r requirements.txt >&2
   [ -d "$dir" ] || mv "$work" "$dir"
 fi

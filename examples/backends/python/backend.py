@@ -1,5 +1,7 @@
 """Books seats for requests such as {"book": 2} on /commands/SHOW. See docs/requests.md.
 
+It needs Python 3.15.
+
 pip install -r requirements.txt && python3 backend.py 127.0.0.1:9092 seats.db
 """
 
@@ -18,7 +20,7 @@ def book(db: sqlite3.Connection, show: bytes, value: bytes) -> dict[str, int | s
     """Makes the change. What a client can get wrong is a refusal: an exception would stop all later requests."""
     try:
         count = json.loads(value)["book"]
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         count = None
     if type(count) is not int or not 0 < count <= SEATS or not 0 < len(show) <= 100:
         return {"refused": "Name a show, and book 1 to 10 seats."}
