@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh serve PORT runs a schema registry (Apicurio) on the loopback interface, which keeps its
-# schemas only in memory. It offers Confluent's API at http://127.0.0.1:PORT/apis/ccompat/v6
+# schemas only in memory. It offers Confluent's API at http://127.0.0.1:PORT/apis/ccompat/v7
 #
 # run.sh write|read REGISTRY BROKERS ORDERS PAYMENTS runs Company.java, which writes or reads these
 # two topics. For records without a registry, REGISTRY is avro or avro-single-object.
@@ -27,13 +27,13 @@ install_all() {
   rm jars/*.tar.gz
   chmod +x jars/protoc-*.exe
   jars/protoc-*.exe -I. -Ijars --java_out=java ./*.proto
-  find . -name '*.java' -exec javac -cp 'jars/*' -d classes {} +
+  find . -name '*.java' -exec javac --release 25 -cp 'jars/*' -d classes {} +
 }
 
 if [ ! -d "$dir" ]; then
-  for tool in javac:default-jdk-headless mvn:maven; do
+  for tool in 'javac:Java 25' 'mvn:Maven 3.10'; do
     command -v "${tool%:*}" >/dev/null || {
-      echo "run.sh: ${tool%:*} is not installed (Debian: apt-get install ${tool#*:})" >&2
+      echo "run.sh: ${tool%:*} is not installed (it comes with ${tool#*:})" >&2
       exit 3
     }
   done
@@ -52,7 +52,7 @@ case ${1-} in
   describe) exec "$dir"/jars/protoc-*.exe -I"$dir" -I"$dir/jars" --include_imports --include_source_info -o "$2" payment.proto ;;
   serve)
     exec java -Xmx300m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dquarkus.http.host=127.0.0.1 -Dquarkus.http.port="$2" \
-      -jar "$dir"/registry/*-runner.jar
+      -Dquarkus.management.host=127.0.0.1 -Dquarkus.management.port=0 -jar "$dir/registry/quarkus-run.jar"
     ;;
   *) exec java -Xmx200m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$dir:$dir/classes:$dir/jars/*" Company "$@" ;;
 esac

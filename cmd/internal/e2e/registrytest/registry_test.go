@@ -58,7 +58,7 @@ type aRegistry struct {
 }
 
 // api is the path at which Apicurio offers the API of Confluent's registry.
-const api = "/apis/ccompat/v6"
+const api = "/apis/ccompat/v7"
 
 func startRegistry(t *testing.T) *aRegistry {
 	t.Helper()
