@@ -44,8 +44,8 @@ answer_if_settled() {
 }
 answer_if_settled && exit 0
 
-command -v java >/dev/null || die "no Java: install a JVM, 17 or newer (Debian: openjdk-17-jre-headless)"
-command -v mvn >/dev/null || die "no Maven: install it (Debian: maven)"
+command -v java >/dev/null || die "no Java: install Java 25 or newer"
+command -v mvn >/dev/null || die "no Maven: install Maven 3.10 or newer"
 
 # One fetch at a time. Without flock(1) two may fetch the same; the rename below
 # still lets only a complete folder appear.
@@ -66,7 +66,7 @@ fetch() {
   # stderr and is set with system properties. Before Kafka 4, log4j 1 must also
   # be there (reload4j is its maintained successor).
   if ((major < 4)); then
-    more+='<dependency><groupId>ch.qos.reload4j</groupId><artifactId>reload4j</artifactId><version>1.2.25</version></dependency>'
+    more+='<dependency><groupId>ch.qos.reload4j</groupId><artifactId>reload4j</artifactId><version>1.2.27</version></dependency>'
   fi
   # These releases lack a build for Scala 2.13, or their ZooKeeper client cannot connect on Java 17.
   if ((major == 2 && minor < 5)); then
@@ -82,10 +82,11 @@ fetch() {
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
+    <!-- The logger is first, so that Maven takes its version of slf4j-api and not Kafka's older one. -->
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.20</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_$scala</artifactId><version>$release</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>$release</version>
       <exclusions><exclusion><groupId>org.slf4j</groupId><artifactId>slf4j-reload4j</artifactId></exclusion></exclusions></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
     $more
   </dependencies>
 </project>
