@@ -27,19 +27,19 @@ sdk=${1:?usage: run.sh js|js-5.6|go|python|java URL CHANNEL...}
 shift
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
-need() { # TOOL PACKAGE; PACKAGE is its name in Debian
+need() { # TOOL PRODUCT
   command -v "$1" >/dev/null || {
-    echo "run.sh: $sdk needs $1, which is not installed (Debian: apt-get install $2)" >&2
+    echo "run.sh: $sdk needs $1, which is not installed (it comes with $2)" >&2
     exit 3
   }
 }
 
 language=${sdk%%-*}
 case $sdk in
-  js | js-5.6) need node nodejs && need npm npm ;;
-  go) need go golang ;;
-  python) need python3 python3-venv ;;
-  java) need javac default-jdk-headless && need mvn maven ;;
+  js | js-5.6) need node 'Node.js 26' && need npm 'Node.js 26' ;;
+  go) need go 'Go 1.27' ;;
+  python) need python3 'Python 3.15' ;;
+  java) need javac 'Java 25' && need mvn 'Maven 3.10' ;;
   *) echo "run.sh: no such SDK: $sdk" >&2 && exit 2 ;;
 esac
 
@@ -55,7 +55,7 @@ install_python() {
 }
 install_java() {
   mvn -q -B -Dstyle.color=never dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=jars
-  javac -cp 'jars/*' -d classes Main.java
+  javac --release 25 -cp 'jars/*' -d classes Main.java
 }
 
 cache=${XDG_CACHE_HOME:-${HOME:?set HOME or XDG_CACHE_HOME}/.cache}/tidewire/centrifuge

@@ -21,7 +21,7 @@ missing() {
   exit 3
 }
 
-compile() { cc -O1 -Wall -Wextra -pthread -o app "$here/$library.c" "$@"; }
+compile() { cc -std=gnu23 -O1 -Wall -Wextra -pthread -o app "$here/$library.c" "$@"; }
 
 build_libwebsockets() {
   cc -E -include libwebsockets.h - </dev/null >/dev/null 2>&1 || missing "its headers (Debian: apt-get install libwebsockets-dev)"
@@ -38,7 +38,7 @@ build_libcurl() {
 }
 
 case $library in
-  libwebsockets | libcurl) command -v cc >/dev/null || missing "a C compiler (Debian: apt-get install gcc libc6-dev)" ;;
+  libwebsockets | libcurl) command -v cc >/dev/null || missing "a compiler for C23, such as GCC 16" ;;
   *) echo "run.sh: no such library: $library" >&2 && exit 2 ;;
 esac
 

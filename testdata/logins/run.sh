@@ -19,7 +19,7 @@ install_django() {
 
 install_jjwt() {
   mvn -q -B -Dstyle.color=never dependency:copy-dependencies -DoutputDirectory=jars
-  javac -cp 'jars/*' Login.java
+  javac --release 25 -cp 'jars/*' Login.java
 }
 
 if [ ! -d "$dir" ]; then
