@@ -12,7 +12,8 @@ const (
 	// and keeps the Protobuf lists and maps that have a value without a JSON form.
 	Revision1 Revision = 1
 	// Revision2 leaves a key as it is unless JSON or a schema types it, also the id in a key of the format debezium, and
-	// no longer assumes that a registry's bare Avro decimal lacks its length.
+	// no longer assumes that a registry's bare Avro decimal lacks its length. It also knows the dates with which
+	// Debezium 3.8 writes infinity.
 	Revision2 Revision = 2
 
 	// CurrentRevision is the Revision of this release.

@@ -30,14 +30,16 @@ func (t Time) Compare(u Time) int {
 }
 
 // Infinite returns 1 for PostgreSQL's infinity, -1 for -infinity, and 0 for other texts. Debezium writes
-// them as dates far away, which differ by the column's type, by its time zone, and between snapshots and
+// them as dates far away, which differ by its release, by the column's type and time zone, and between snapshots and
 // changes. Some have overflowed into the past.
 func Infinite(text []byte) int {
 	date, _, _ := bytes.Cut(bytes.TrimPrefix(text, []byte("+")), []byte("T"))
 	switch string(bytes.TrimSuffix(date, []byte("Z"))) {
-	case "-5877611-06-21", "-1701532-04-05", "-1701532-04-06", "294247-01-10", "292278994-08-16", "292278994-08-17":
+	case "-5877611-06-21", "-1701532-04-05", "-1701532-04-06", "294247-01-10", "292278994-08-16", "292278994-08-17",
+		"5877611-06-21":
 		return 1
-	case "-5877611-06-22", "-1711471-07-22", "-1711471-07-23", "-290308-12-21", "292269055-12-02", "292269055-12-03":
+	case "-5877611-06-22", "-1711471-07-22", "-1711471-07-23", "-290308-12-21", "292269055-12-02", "292269055-12-03",
+		"-292275055-05-16", "-292275055-05-17":
 		return -1
 	}
 	switch string(text) {

@@ -16,9 +16,9 @@ dir=$cache/$(cd "$here" && cat -- * | cksum | tr ' ' -)
 
 for postgres in /usr/lib/postgresql/*/bin; do :; done # Debian keeps it out of PATH
 [ -x "$postgres/initdb" ] || postgres=$(dirname "$(command -v initdb || echo /none/initdb)")
-for tool in javac:default-jdk-headless mvn:maven "$postgres/initdb:postgresql"; do
+for tool in 'javac:Java 25' 'mvn:Maven 3.10' "$postgres/initdb:PostgreSQL"; do
   command -v "${tool%:*}" >/dev/null || {
-    echo "run.sh: $(basename "${tool%:*}") is not installed (Debian: apt-get install ${tool#*:})" >&2
+    echo "run.sh: $(basename "${tool%:*}") is not installed (it comes with ${tool#*:})" >&2
     exit 3
   }
 done
@@ -30,7 +30,7 @@ if [ ! -d "$dir" ]; then
   trap 'rm -rf "$work"' EXIT
   cp "$here"/* "$work"
   (cd "$work" && mvn -q -B -Dstyle.color=never dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=jars &&
-    javac -Xlint:all,-path,-classfile -Werror -proc:none -cp 'jars/*' -d classes ./*.java) >&2
+    javac --release 25 -Xlint:all,-path,-classfile -Werror -proc:none -cp 'jars/*' -d classes ./*.java) >&2
   [ -d "$dir" ] || mv "$work" "$dir"
 fi
 

@@ -81,6 +81,7 @@ var examples = []struct{ formats, key, value, wantKey, wantValue string }{
 	{"=connect", "a", withSchema(cents, `"Yag="`), "a", `"250.00"`},
 	{"=connect", "a", withSchema(cents, `2.5E+2`), "a", `"250.00"`},
 	{"=connect", withSchema(day, "-622191234"), withSchema(day, "-2147472691"), "infinity", `"-infinity"`},
+	{"=connect", withSchema(day, "2146033979"), withSchema(day, "2146033979"), "infinity", `"infinity"`},
 	{"=connect", withSchema(nanos, "9223372036854775807"), withSchema(nanos, "-9223372036854775808"), "infinity", `"-infinity"`},
 	{"=connect", "a", withSchema(cents, `null`), "a", gone},
 	{"=connect", "a", withSchema(`{"type":"array","items":`+day+`}`, `[0,null]`), "a", `["1970-01-01",null]`},

@@ -20,6 +20,9 @@ func (t *Topic) revise() {
 func (t *Topic) reviseByContent(json []byte) {
 	if bytes.Contains(json, []byte(`finity"`)) || bytes.Contains(json, []byte(`{"$`)) || bytes.HasPrefix(json, []byte(`"{`)) {
 		t.revise()
+		if bytes.Contains(json, []byte(`infinity"`)) { // Before port.Revision2, it may have arrived as a date far away.
+			t.met.Raise(port.Revision2)
+		}
 	}
 }
 

@@ -158,6 +158,8 @@ func TestRevisionOfTextKeys(t *testing.T) {
 		{"=connect", `{"id":"20E-1"}`, row, "20E-1", 0},
 		{"=connect", `20F-1`, row, "20F-1", 0},
 		{"=connect", `2.0`, row, "2.0", 0},
+		{"=connect", `a`, withSchema(day, "2146033979"), "a", 2},
+		{"=connect", `a`, withSchema(day, "1"), "a", 0},
 	} {
 		key, value, _ := strings.Cut(c.formats, "=")
 		topic := New(key, value, false)
