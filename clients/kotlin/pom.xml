@@ -7,7 +7,7 @@
   <description>Live lists from Kafka topics for Android and the JVM.</description>
 
   <properties>
-    <kotlin.version>2.2.21</kotlin.version>
+    <kotlin.version>2.5.0</kotlin.version>
     <kotlin.compiler.jvmTarget>1.8</kotlin.compiler.jvmTarget>
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
@@ -22,17 +22,18 @@
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
       <artifactId>kotlinx-coroutines-core-jvm</artifactId>
-      <version>1.10.2</version>
+      <version>1.11.0</version>
     </dependency>
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
       <artifactId>kotlinx-serialization-json-jvm</artifactId>
-      <version>1.9.0</version>
+      <version>1.13.0</version>
     </dependency>
     <dependency>
+      <!-- OkHttp 5 has separate artifacts for Android and the JVM, and a POM cannot choose between them. -->
       <groupId>com.squareup.okhttp3</groupId>
       <artifactId>okhttp</artifactId>
-      <version>4.12.0</version>
+      <version>4.12.1</version>
     </dependency>
   </dependencies>
 
@@ -40,6 +41,20 @@
     <sourceDirectory>src/main/kotlin</sourceDirectory>
     <testSourceDirectory>src/test/kotlin</testSourceDirectory>
     <plugins>
+      <plugin>
+        <!-- Only the build needs these. The jar is for Android, so its bytecode stays that of Java 8. -->
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.7.0</version>
+        <configuration>
+          <rules>
+            <requireJavaVersion><version>25</version></requireJavaVersion>
+            <requireMavenVersion><version>3.10</version></requireMavenVersion>
+          </rules>
+        </configuration>
+        <executions>
+          <execution><goals><goal>enforce</goal></goals></execution>
+        </executions>
+      </plugin>
       <plugin>
         <groupId>org.jetbrains.kotlin</groupId>
         <artifactId>kotlin-maven-plugin</artifactId>
@@ -55,7 +70,7 @@
       <plugin>
         <!-- With this version, and a manifest that names no JDK, the same commit gives the same jar. -->
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <archive><manifest><addDefaultEntries>false</addDefaultEntries></manifest></archive>
         </configuration>
@@ -71,7 +86,7 @@
         <dependency>
           <groupId>org.jetbrains.kotlinx</groupId>
           <artifactId>kotlinx-coroutines-test-jvm</artifactId>
-          <version>1.10.2</version>
+          <version>1.11.0</version>
           <scope>test</scope>
         </dependency>
       </dependencies>
@@ -98,7 +113,7 @@
           <plugin>
             <groupId>com.github.gantsign.maven</groupId>
             <artifactId>ktlint-maven-plugin</artifactId>
-            <version>3.5.0</version>
+            <version>3.7.1</version>
             <executions>
               <execution><phase>validate</phase><goals><goal>check</goal></goals></execution>
             </executions>
@@ -107,7 +122,7 @@
             <!-- Fails if the library calls what Android 5 lacks. -->
             <groupId>org.codehaus.mojo</groupId>
             <artifactId>animal-sniffer-maven-plugin</artifactId>
-            <version>1.24</version>
+            <version>1.29.1</version>
             <configuration>
               <signature>
                 <groupId>com.toasttab.android</groupId>
@@ -121,7 +136,7 @@
           </plugin>
           <plugin>
             <artifactId>maven-dependency-plugin</artifactId>
-            <version>3.8.1</version>
+            <version>3.11.0</version>
             <executions>
               <execution><phase>test-compile</phase><goals><goal>copy-dependencies</goal></goals></execution>
             </executions>

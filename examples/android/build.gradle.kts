@@ -1,5 +1,4 @@
 plugins {
-    id("com.android.application") version "8.13.2" apply false
-    kotlin("android") version "2.2.21" apply false
-    kotlin("plugin.serialization") version "2.2.21" apply false
+    id("com.android.application") version "9.6.0" apply false
+    kotlin("plugin.serialization") version "2.5.0" apply false
 }

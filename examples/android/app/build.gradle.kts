@@ -2,7 +2,6 @@ import org.jetbrains.kotlin.gradle.dsl.JvmTarget
 
 plugins {
     id("com.android.application")
-    kotlin("android")
     kotlin("plugin.serialization")
 }
 
@@ -16,7 +15,7 @@ android {
         versionCode = 1
     }
 
-    sourceSets["main"].java.srcDir("src/main/kotlin")
+    sourceSets["main"].kotlin.directories.add("src/main/kotlin")
 
     compileOptions {
         sourceCompatibility = JavaVersion.VERSION_1_8
@@ -37,5 +36,5 @@ kotlin {
 
 dependencies {
     implementation("io.github.tidewire:tidewire:0.11.0")
-    implementation("org.jetbrains.kotlinx:kotlinx-coroutines-android:1.10.2")
+    implementation("org.jetbrains.kotlinx:kotlinx-coroutines-android:1.11.0")
 }

@@ -6,9 +6,9 @@
 . "$(dirname "$0")/../lib.sh"
 
 # The toolchain is a Maven repository of its own, so the library is not installed into the user's.
-toolchain=kotlin-2.2.21-robolectric-4.14.1
+toolchain=kotlin-2.5.0-robolectric-4.15.1
 megabytes=1200
-r8=8.13.19 # The example's version of Android's Gradle plugin has this one.
+r8=9.6.3 # This is the release line of the example's Gradle plugin for Android.
 
 quick=(-XX:+UseSerialGC -XX:TieredStopAtLevel=1) # these programs end before a better compiler would pay
 
@@ -22,8 +22,8 @@ fetch() { mvn -q -B -Dstyle.color=never -gs "$here/settings.xml" -Dmaven.repo.lo
 maven() { MAVEN_OPTS="${quick[*]} -Xms512m ${MAVEN_OPTS-}" fetch "$@"; }
 
 install() {
-  need javac "Debian: apt-get install default-jdk-headless"
-  need mvn "Debian: apt-get install maven"
+  need javac "it comes with Java 25"
+  need mvn "it comes with Maven 3.10"
   # Without sources, a build of the example downloads the compiler, Robolectric and the Androids, and does nothing else.
   mkdir -p "$1/download"
   cp "$here/android/pom.xml" "$1/download"

@@ -76,7 +76,7 @@ func TestAndroidGradleAgreesWithMaven(t *testing.T) {
 		"Kotlin":         {all(gradle, `kotlin\(".*"\) version "(.*?)"`), all(pom, `<kotlin.version>(.*)<`)},
 		"JVM target":     {all(gradle, `(?:JVM|VERSION)_(\w+)`), all(pom, `jvmTarget>(.*)<`)},
 		"dependencies":   {all(gradle, `implementation\("(.*)"\)`), all(pom, appDependency)},
-		"source folders": {all(gradle, `srcDir\("(.*)"\)`), all(pom, `<sourceDirectory>\$\{example\}/app/(.*)<`)},
+		"source folders": {all(gradle, `directories\.add\("(.*)"\)`), all(pom, `<sourceDirectory>\$\{example\}/app/(.*)<`)},
 		"oldest Android": {all(gradle, `minSdk = (\d+)`), all(cases, `sdk = \[(\d+),`)},
 		"newest Android": {all(gradle, `(?:compile|target)Sdk = (\d+)`), all(cases, `sdk = \[.*, (\d+)\]`)},
 	} {

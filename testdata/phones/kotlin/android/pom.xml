@@ -7,13 +7,13 @@
   <version>1</version>
 
   <properties>
-    <kotlin.version>2.2.21</kotlin.version>
+    <kotlin.version>2.5.0</kotlin.version>
     <kotlin.compiler.jvmTarget>1.8</kotlin.compiler.jvmTarget>
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <example>${project.basedir}/../../../../examples/android</example>
     <!-- Later releases of Robolectric lack Android 5. These are the builds of Android that it asks for. -->
-    <robolectric.version>4.14.1</robolectric.version>
+    <robolectric.version>4.15.1</robolectric.version>
     <android.oldest>5.0.2_r3-robolectric-r0</android.oldest>
     <android.newest>15-robolectric-12650502</android.newest>
   </properties>
@@ -27,7 +27,7 @@
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
       <artifactId>kotlinx-coroutines-android</artifactId>
-      <version>1.10.2</version>
+      <version>1.11.0</version>
     </dependency>
     <dependency>
       <groupId>org.robolectric</groupId>
@@ -81,7 +81,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <!-- `run.sh install` calls this one. -->
@@ -141,7 +141,7 @@
           <plugin>
             <groupId>com.github.gantsign.maven</groupId>
             <artifactId>ktlint-maven-plugin</artifactId>
-            <version>3.5.0</version>
+            <version>3.7.1</version>
             <executions>
               <execution><phase>validate</phase><goals><goal>check</goal></goals></execution>
             </executions>

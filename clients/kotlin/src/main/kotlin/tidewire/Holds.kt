@@ -71,7 +71,7 @@ internal class Holds(private val links: Links) : Rider {
 
     /** More is known of the user. A token may be missing only for a moment, so the holds wait for the next. */
     fun learned(earlier: Identity?, isFinal: Boolean) {
-        if (earlier != null) all.forEach { heldBack.getOrPut(it) { earlier } }
+        if (earlier != null) all.forEach { if (it !in heldBack) heldBack[it] = earlier }
         if (isFinal) {
             for (hold in heldBack.filterValues { !it.matches(links.settings.login.identity) }.keys) {
                 keys[hold.subject]?.previous = null

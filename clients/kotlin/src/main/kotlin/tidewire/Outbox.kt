@@ -137,7 +137,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         }
         if (userStore.exists) entry.author = userStore.owner
         refusedEntries.forEach(entry::inheritAttempts)
-        outboxStore.add(entry).getOrThrow()
+        outboxStore.add(entry).exceptionOrNull()?.let { throw it }
         entries += entry
         if (lockGeneration != userStore.lockGeneration) return userChanged()
         dropRepublished()
