@@ -3,7 +3,7 @@
 # the jars, with Maven as it is configured. They are kept beside those of get-kafka.sh.
 set -euo pipefail
 
-release=4.1.1
+release=4.4.0
 cache=${TIDEWIRE_KAFKA_CACHE:-${XDG_CACHE_HOME:-${HOME:?set HOME or TIDEWIRE_KAFKA_CACHE}/.cache}/tidewire/kafka}
 jars=$cache/mirrormaker-$release
 
@@ -19,8 +19,9 @@ if [[ ! -d $jars ]]; then
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
+    <!-- The logger is first, so that Maven takes its version of slf4j-api and not Kafka's older one. -->
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.20</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>$release</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
   </dependencies>
 </project>
 POM
