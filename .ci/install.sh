@@ -8,10 +8,7 @@ needs_python() { selected e2e real quicklint lint; }
 
 find_missing_packages() {
   command -v make >/dev/null || need+=(make)
-  if needs_java; then command -v javac >/dev/null || need+=(default-jdk-headless); fi
   if needs_node; then command -v npm >/dev/null || need+=(nodejs npm); fi
-  if needs_python; then python3 -c "import ensurepip" 2>/dev/null || need+=(python3-venv); fi
-  if selected kafka real phones faults; then command -v mvn >/dev/null || need+=(maven); fi
   if selected real quickrace race; then command -v gcc >/dev/null || need+=(gcc libc6-dev); fi
   if selected e2e real phones; then command -v curl >/dev/null || need+=(curl); fi
   if selected cilint; then command -v shellcheck >/dev/null || need+=(shellcheck); fi
@@ -70,6 +67,8 @@ install_packages() {
     hash -r
   fi
 
+  install_runtimes
+
   say "versions"
   go version
   if needs_java; then java -version 2>&1 | sed -n 1p; fi
@@ -82,6 +81,28 @@ from_conda() { # FOLDER PACKAGE...
   conda=$(command -v micromamba || command -v conda || echo "${CONDA:-}/bin/conda") # the last one is on GitHub's machines
   [ -x "$conda" ] || { echo "installing $1 needs micromamba: https://mamba.readthedocs.io"; exit 1; }
   "$conda" create -y -q -p "$tools/$1" --override-channels -c conda-forge "${@:2}" >/dev/null
+}
+
+# Debian's Java, Maven and Python are too old, so conda-forge has those that the machine lacks.
+install_runtimes() {
+  if needs_java && ! javac --release 25 --version >/dev/null 2>&1; then
+    from_conda java openjdk=25
+    export JAVA_HOME=$tools/java/lib/jvm PATH=$tools/java/bin:$PATH
+  fi
+  if selected kafka real phones faults && [[ $(mvn --version 2>/dev/null) != *'Maven 3.1'[0-9].* ]]; then
+    from_conda maven --no-deps maven=3.10
+    export PATH=$tools/maven/bin:$PATH
+  fi
+  if needs_python && ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
+    from_conda python python=3.15
+    export PATH=$tools/python/bin:$PATH
+  fi
+  local older
+  older=$(cat testdata/serializers/.python-version)
+  if selected real && ! "python$older" -c 'import ensurepip' 2>/dev/null; then
+    from_conda "python$older" "python=$older"
+    export PATH=$PATH:$tools/python$older/bin
+  fi
 }
 
 install_for_real() {

@@ -8,14 +8,13 @@ import (
 	"testing"
 )
 
-// A race in Go can end a fuzz target without a failing input. Then `make fuzz` runs the target
-// again. After any other failure it does not.
-func TestFuzzIsRepeatedOnlyAfterTheRace(t *testing.T) {
+// `make fuzz` runs each target once, and shows why it has failed.
+func TestFuzzIsNotRepeated(t *testing.T) {
 	script, err := filepath.Abs(root + "testdata/fuzz.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	const race = "--- FAIL: FuzzX (10.2s)\n    context deadline exceeded\nFAIL\n"
+	const timeout = "--- FAIL: FuzzX (10.2s)\n    context deadline exceeded\nFAIL\n"
 	const found = "--- FAIL: FuzzX (3.1s)\n    context deadline exceeded\n    Failing input written to testdata/fuzz/FuzzX/1\nFAIL\n"
 	for _, tc := range []struct {
 		name string
@@ -24,10 +23,8 @@ func TestFuzzIsRepeatedOnlyAfterTheRace(t *testing.T) {
 		ok   bool
 	}{
 		{"passes", nil, 1, true},
-		{"the race, twice", []string{race, race}, 3, true},
-		{"the race, for ever", []string{race, race, race, race}, 3, false},
+		{"times out", []string{timeout}, 1, false},
 		{"an input", []string{found}, 1, false},
-		{"an input after the race", []string{race, found}, 2, false},
 		{"does not build", []string{"undefined: x\nFAIL [build failed]\n"}, 1, false},
 		{"panics", []string{"panic: context deadline exceeded\n"}, 1, false},
 	} {
