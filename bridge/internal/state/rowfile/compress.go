@@ -178,6 +178,7 @@ func (c *compressor) compress(record []byte, at int64) []byte {
 func (c *compressor) tryDictionary(d dictionary, number int, record []byte) int {
 	c.attempt = slices.Grow(c.attempt[:0], 1+s2.MaxEncodedLen(len(record)))
 	c.attempt = append(c.attempt, byte(number))
+	//lint:ignore SA1019 Rows are stored as S2, which earlier releases must still read after a rollback.
 	block := d.dict.Encode(c.attempt[1:], record) // The buffer is large enough, so Encode writes in place.
 	c.attempt = c.attempt[:1+len(block)]
 	return len(c.attempt)
@@ -192,6 +193,7 @@ func (c *compressor) keepAttempt(number int) {
 // dictionaryPaysOff reports whether a record owes its compressed size to the dictionary, and not to repetition within
 // itself. What any JSON saves without a dictionary is not worth the time that the writer would lose in a burst.
 func dictionaryPaysOff(record []byte, compressed int) bool {
+	//lint:ignore SA1019 Rows are stored as S2, which earlier releases must still read after a rollback.
 	alone := len(s2.Encode(nil, record))
 	return compressed <= alone/2 && alone-compressed >= minCompressBytes/3
 }
