@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -94,4 +95,36 @@ func TestReplaysLeaveTheQuotaToTheFeed(t *testing.T) {
 			t.Errorf("without the quota, ten seconds had only %d fetches", fetches)
 		}
 	})
+}
+
+// After a throttle, fetches go on at half of what was served: by their number or by their bytes, whichever allows more.
+func TestPacerCountsFetchesOrBytes(t *testing.T) {
+	const large, small, seconds = 1 << 20, 16 << 10, 5
+	for name, c := range map[string]struct{ served, servedSize, size, maxBytes, perSecond int }{
+		"small ones after a scan":  {44, large, small, 1, 2 * large / small},
+		"a scan after a scan":      {44, large, large, large, 2},
+		"large batches":            {44, large, large, 1, 2},
+		"small ones after others":  {2200, small, small, 1, 100},
+		"after the feed's backlog": {0, 0, small, 1, minFetchRate},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newFetchPacer()
+				for range c.served {
+					p.answered(pacedFetch{maxBytes: large}, c.servedSize, 0)
+				}
+				p.answered(pacedFetch{}, 0, time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), (1+seconds)*time.Second)
+				defer cancel()
+				fetches := 0
+				for f, err := p.wait(ctx, c.maxBytes); err == nil; f, err = p.wait(ctx, c.maxBytes) {
+					p.answered(f, c.size, 0)
+					fetches++
+				}
+				if want := seconds * c.perSecond; fetches < want || fetches > want*11/10+1 {
+					t.Errorf("%d fetches, want about %d", fetches, want)
+				}
+			})
+		})
+	}
 }

@@ -82,6 +82,8 @@ type Replayed struct {
 	// Fetched is how many bytes came from Kafka for this, see Fetched.Bytes. If one fetch gives
 	// several Replayed, the first has all its bytes.
 	Fetched int
+	// Sizes is Fetched.Sizes, in the offsets of this partition. Only the first Replayed of a fetch has it.
+	Sizes BatchSizes
 	// LacksSchema is set if a schema of these records was not available. A later read may decode more of them.
 	LacksSchema bool
 }

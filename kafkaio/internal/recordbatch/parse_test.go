@@ -328,6 +328,9 @@ func FuzzRecordBatch(f *testing.F) {
 		if next, _ := SkipUncommitted(raw, bridge.Offset(from)); next < bridge.Offset(from) {
 			t.Fatalf("skipped back from %d to %d", from, next)
 		}
+		if sizes := Sizes(raw, bridge.Offset(from)); sizes.Offsets < 0 || sizes.Bytes < sizes.Batches {
+			t.Fatalf("impossible sizes: %+v", sizes)
+		}
 		var p Parser
 		var aborted []wire.AbortedTxn
 		if producer >= 0 {
