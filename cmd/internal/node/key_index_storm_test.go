@@ -8,11 +8,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/admin"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
@@ -30,17 +35,26 @@ type replayStorm struct {
 	txn     *kafkatest.Producer
 	vectors map[string][]string // These are the vectors that each subject has had.
 	steps   []string
+	isSlow  atomic.Bool // Kafka delays its fetches, so that a crowd's readers overlap.
 }
 
 // What clients get from whole nodes must not depend on the index of keys: a resume from any earlier vector gives the
 // records, positions and gaps of a node that scans, and the pages before the newest vector give that node's records.
+// A crowd of subscriptions gets the same, although its readers change between their own fetches and shared scans.
 // TestStormOfSkips in package bridge has the faults that the embedded Kafka lacks.
 func TestStormOfReplays(t *testing.T) {
 	t.Parallel()
 	simnet.Seeds(t, 2, func(t *testing.T, seed uint64) {
-		fake := kafkatest.Fake(t)
+		fake := kafkatest.Fake(t, kfake.SleepOutOfOrder())
 		s := &replayStorm{t: t, r: rand.New(rand.NewPCG(seed, 0)), vectors: map[string][]string{}}
 		s.rooms = &rooms{aKafka: &aKafka{brokers: fake.Brokers()}, fake: fake, partitions: 2}
+		fake.ControlKey(int16(kmsg.Fetch), func(kmsg.Request) (kmsg.Response, error, bool) {
+			fake.KeepControl()
+			if s.isSlow.Load() {
+				fake.SleepControl(func() { time.Sleep(10 * time.Millisecond) })
+			}
+			return nil, nil, false
+		})
 		s.create(t, "t", 2, map[string]string{"cleanup.policy": "compact,delete"})
 		s.newProducers()
 		s.write()
@@ -56,6 +70,10 @@ func TestStormOfReplays(t *testing.T) {
 		s.c.addEdge("e1")
 		for i := 0; i < 12 && !t.Failed(); i++ {
 			s.write()
+			hasCrowd := i%6 == 5
+			if hasCrowd {
+				s.writeLargeBatches()
+			}
 			s.c.waitIngested("t")
 			s.c.waitEvicted("t", "inbox")
 			s.breakSomething()
@@ -65,6 +83,9 @@ func TestStormOfReplays(t *testing.T) {
 			s.c.waitIngested("t")
 			for _, subject := range []string{"/t/u1/0", "/t/u2/*", "/inbox/3"} {
 				s.check(subject)
+			}
+			if hasCrowd {
+				s.checkCrowd()
 			}
 		}
 		if s.c.nodes[0].metric("tidewire_replay_indexed_bytes_total")+s.c.nodes[1].metric("tidewire_replay_indexed_bytes_total")+
@@ -79,7 +100,7 @@ func TestStormOfReplays(t *testing.T) {
 
 // newProducers replaces the producers, which would otherwise not know added partitions.
 func (s *replayStorm) newProducers() {
-	s.producer = kafkatest.NewManualProducer(s.t, s.brokers)
+	s.producer = kafkatest.NewManualProducer(s.t, s.brokers, kgo.ProducerBatchCompression(kgo.NoCompression()))
 	s.txn = kafkatest.NewTransactionalProducer(s.t, s.brokers, fmt.Sprint("txn", len(s.steps)), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 }
 
@@ -87,10 +108,29 @@ func (s *replayStorm) write() {
 	for range 1 + s.r.IntN(8) {
 		var batch []*kafkatest.Record
 		for range 1 + s.r.IntN(20) {
-			key := fmt.Sprintf("u%d/%d", s.r.IntN(12), s.r.IntN(2))
-			batch = append(batch, s.record(key, fmt.Sprintf(`{"to":[%d,%d]}`, s.r.IntN(10), 10+s.r.IntN(3))))
+			batch = append(batch, s.randomRecord())
 		}
 		[]func(...*kafkatest.Record){s.producer.Produce, s.producer.Produce, s.txn.Commit, s.txn.Abort}[s.r.IntN(4)](batch...)
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (s *replayStorm) randomRecord() *kafkatest.Record {
+	key := fmt.Sprintf("u%d/%d", s.r.IntN(12), s.r.IntN(2))
+	return s.record(key, fmt.Sprintf(`{"to":[%d,%d],"kind":%d}`, s.r.IntN(10), 10+s.r.IntN(3), s.r.IntN(3)))
+}
+
+// writeLargeBatches writes batches for which the own fetches of a few readers cost as much as a scan.
+func (s *replayStorm) writeLargeBatches() {
+	for range 20 {
+		large := &kafkatest.Record{Topic: "t", Key: fmt.Append(nil, s.r.Int()), Timestamp: time.Now()}
+		large.Partition = bridge.PartitionFor(large.Key, s.partitions)
+		large.Value = fmt.Appendf(nil, `{"text":"%s"}`, strings.Repeat("x", 80_000))
+		batch := []*kafkatest.Record{large}
+		for range 24 {
+			batch = append(batch, s.randomRecord())
+		}
+		s.producer.Produce(batch...)
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -187,4 +227,39 @@ func (s *replayStorm) check(subject string) {
 	if byPosition(got) != byPosition(all) {
 		t.Errorf("the pages of %s:\n got %s %v\nwant %s", subject, byPosition(got), head, byPosition(all))
 	}
+}
+
+// checkCrowd starts subscriptions on one node within a few round trips. Many have the same subject but another filter.
+func (s *replayStorm) checkCrowd() {
+	t, node := s.t, []int{0, 1, stormEdge}[s.r.IntN(3)]
+	time.Sleep(time.Minute)
+	var checks []func()
+	for range 24 {
+		subject := []string{"/t/u%d/0", "/t/u%d/", "/t/u%d/*", "/t/u%d/*", "/inbox/%d", "/inbox/%d"}[s.r.IntN(6)]
+		subject = fmt.Sprintf(subject, s.r.IntN(8))
+		filter := []string{"kind=0", "kind=1", "kind>0", "kind<9"}[s.r.IntN(4)]
+		_, want := getHistory(t, s.c.addr(scanningVoter), url.Values{"subject": {subject}, "since": {"0"}, "filter": {filter}, "limit": {"1000"}})
+		k, delay := dial(t, s.c.addr(node)), time.Duration(s.r.IntN(40))*time.Millisecond
+		defer k.c.CloseNow()
+		checks = append(checks, func() {
+			time.Sleep(delay)
+			k.raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":%q,"since":0,"filter":%q}`, subject, filter))
+			var got []*frame
+			for f := k.next(); f.Op != "live" && f.Op != "error"; f = k.next() {
+				if f.Op == "msg" {
+					got = append(got, f)
+				}
+			}
+			if byPosition(got) != byPosition(want) {
+				t.Errorf("node %d, %s with %s in a crowd:\n got %s\nwant %s", node, subject, filter, byPosition(got), byPosition(want))
+			}
+		})
+	}
+	s.isSlow.Store(true)
+	defer s.isSlow.Store(false)
+	var crowd sync.WaitGroup
+	for _, check := range checks {
+		crowd.Go(check)
+	}
+	crowd.Wait()
 }

@@ -10,10 +10,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/admin"
@@ -422,6 +424,46 @@ func TestPagesOrderEqualTimestampsAsASubscriptionDoes(t *testing.T) {
 				t.Errorf("the pages have %s, and a subscription has %s", paged, values(all))
 			}
 			c.waitEvicted("t", "inbox")
+		}
+	})
+}
+
+// A subscription with last searches for its records and then replays them, but Kafka sends each of their batches once.
+func TestLastFetchesEachBatchOnce(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		const last = 10
+		r := newRooms(t, 1, 0)
+		c := startCluster(t, r.aKafka, 1, "t", func(cfg *config.Config) {
+			shortCache(cfg)
+			withInbox(t, cfg)
+		})
+		text := make([]byte, 20<<10)
+		for n := 1; n <= 2*last; n++ {
+			rand.Read(text)
+			r.producer.Produce(r.record("room", fmt.Sprintf(`{"n":%d,"to":["anna"],"text":"%x"}`, n, text)))
+			r.producer.Produce(r.record("other", fmt.Sprintf(`{"text":"%x"}`, text)))
+		}
+		c.waitIngested("t")
+		c.waitEvicted("t", "inbox")
+		var fetches atomic.Int32
+		r.fake.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			r.fake.KeepControl()
+			if topics := req.(*kmsg.FetchRequest).Topics; len(topics) == 1 && topics[0].Partitions[0].FetchOffset < 4*last {
+				fetches.Add(1)
+			}
+			return nil, nil, false
+		})
+		for _, subject := range []string{room, inbox} {
+			before := c.nodes[0].replayedBytes()
+			for range 3 {
+				_, msgs := subLast(t, c.addr(0), subject, last)
+				wantMessages(t, subject, msgs, last+1, 2*last)
+			}
+			n, bytes := fetches.Swap(0), c.nodes[0].replayedBytes()-before
+			if n != last || bytes > last*2*float64(len(text))*1.01 {
+				t.Errorf("three readers of %s have cost %d fetches and %.0f bytes", subject, n, bytes)
+			}
 		}
 	})
 }

@@ -294,7 +294,7 @@ func (s *keySearch) roomOfTail() int {
 	if s.endLarge == nil {
 		return largeHistoryBytes / len(s.tails)
 	}
-	return maxTimedHistoryBytes / len(s.tails)
+	return (maxTimedHistoryBytes - s.takenBytes) / len(s.tails)
 }
 
 func (s *keySearch) mayHaveMore() bool { return slices.ContainsFunc(s.tails, (*keyTail).mayHaveMore) }

@@ -27,6 +27,7 @@ type keyTail struct {
 
 	step      int  // The last step has asked for so many candidates.
 	hasMissed bool // Some of them had no record, so the next step asks for more than the search needs.
+	frameSize int  // This is the average of the frames that were fetched last, or 0.
 
 	isStopped     bool // The tail will load no more records. limited says why, unless there are none.
 	limited       string
@@ -42,7 +43,10 @@ type foundRecord struct {
 // maxFirstStep limits a tail's first step. That ignores the search's limits, so that each request advances its vector.
 const maxFirstStep = 64
 
-var errSearchEnds = errors.New("the search has used up its fetches or its time")
+var (
+	errSearchEnds = errors.New("the search has used up its fetches or its time")
+	errLongStep   = errors.New("the frames of the step take too much memory")
+)
 
 func (t *keyTail) moveTo(end bridge.Position) { t.end, t.start, t.from = end, end, end }
 
@@ -200,18 +204,46 @@ func (t *keyTail) nextStep(ctx context.Context) (err error) {
 	return nil
 }
 
-// fetch reads a step's candidates. If their frames take too much memory, it keeps the newest, and shortens the step.
+// fetch reads a step's candidates. If their frames take too much memory, it shortens the step to the newest that fit.
+// What it has read in vain is then still among the recent fetches.
 func (t *keyTail) fetch(ctx context.Context, step *port.Earlier, isFirst bool) error {
-	s, first := t.search, step.List[0]
+	s := t.search
 	reader := s.svc.NewLogReader(s.who, t.log, &s.op.Subject)
 	defer reader.Close()
+	for fits := len(step.List); ; fits = fits * 3 / 4 {
+		if t.frameSize > 0 {
+			fits = min(fits, s.roomOfTail()/t.frameSize)
+		}
+		if dropped := len(step.List) - max(1, fits); dropped > 0 {
+			step.List = step.List[dropped:]
+			step.From, step.Stops, step.Limited = step.List[0].Before, false, ""
+			s.needsLargePermit.Store(true)
+		}
+		if err := t.read(ctx, reader, step, isFirst); !errors.Is(err, errLongStep) {
+			return err
+		}
+	}
+}
+
+func (t *keyTail) read(ctx context.Context, reader *LogReader, step *port.Earlier, isFirst bool) error {
+	s, first := t.search, step.List[0]
 	reader.needs = bridge.Offset(len(step.List))
 	reader.Seek(first.Before, &bridge.Resolution{Offset: first.Offset}, t.epoch)
 	reader.ahead = step.Candidates
 	var records []foundRecord
 	var gaps []cache.Gap
-	size, room, counted, matches := 0, s.roomOfTail(), 0, 0
+	size, room := 0, s.roomOfTail()
+	countFetches := func() (isOver bool) {
+		left := s.fetchesLeft.Add(int64(-reader.fetches))
+		reader.fetches = 0
+		if !isFirst {
+			reader.readAhead = min(maxReadAhead, max(1, int(left)))
+		}
+		return left <= 0 && !isFirst
+	}
+	countFetches()
 	err := reader.Read(ctx, func(batch bridge.Replayed) (bridge.Position, error) {
+		isOver := countFetches()
 		if batch.Gap != "" {
 			gaps = append(gaps, cache.Gap{At: batch.At, Reason: batch.Gap})
 		}
@@ -223,25 +255,22 @@ func (t *keyTail) fetch(ctx context.Context, step *port.Earlier, isFirst bool) e
 			if s.keepsFrames {
 				found.frame = s.svc.Encoder.AppendMsg(nil, reader.tp, r.Record, r.Pos, bridge.Position{}, false)
 			}
-			records, size, matches = append(records, found), size+len(found.frame), matches+1
-			for size > room && len(records) > 1 {
-				step.From, step.Stops, step.Limited = records[0].pos, false, ""
-				size, records = size-len(records[0].frame), slices.Delete(records, 0, 1)
-				s.needsLargePermit.Store(true)
+			records, size = append(records, found), size+len(found.frame)
+			t.frameSize = size / len(records)
+			if size > room && len(step.List) > 1 {
+				return batch.At, errLongStep
 			}
 		}
-		left := s.fetchesLeft.Add(int64(counted - reader.fetches))
-		counted = reader.fetches
 		switch {
 		case !step.AtEnd.After(batch.At):
 			return batch.At, bridge.ErrStop
-		case left <= 0 && !isFirst:
+		case isOver:
 			return batch.At, errSearchEnds
 		}
 		return batch.At, nil
 	})
 	if err == nil {
-		t.records, t.gaps, t.hasMissed = records, append(t.gaps, gaps...), matches < len(step.List)
+		t.records, t.gaps, t.hasMissed = records, append(t.gaps, gaps...), len(records) < len(step.List)
 	}
 	return err
 }

@@ -41,7 +41,7 @@ func (k compactedKey) Replay(ctx context.Context, _ bridge.TopicPartition, from 
 			return err
 		}
 		k.fetches.Add(1)
-		batch := bridge.Replayed{At: positionBefore(from + 1)}
+		batch := bridge.Replayed{At: positionBefore(from + 1), Fetched: 100}
 		if from == 0 {
 			batch.Records = []bridge.ReplayedRecord{{Record: bridge.Record{Key: []byte("k"), Value: []byte("1")}, Pos: batch.At}}
 		}

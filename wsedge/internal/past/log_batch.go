@@ -19,10 +19,6 @@ type sharedBatch struct {
 	bridge.Replayed
 	after bridge.Position
 	size  int // how many bytes of memory it takes
-	// maxGap is readQueue.maxGap at the time of the fetch.
-	maxGap bridge.Offset
-	// sharesFetch is set if the batch before it has come from the same fetch, which gaps may split into many.
-	sharesFetch bool
 
 	lookups atomic.Int32
 	sorting sync.Once
@@ -45,7 +41,7 @@ const (
 // newSharedBatch copies the records after a position. The originals may be reused after the Backend's callback, and they
 // may refer to buffers of any size, which no limit could account for.
 func newSharedBatch(after bridge.Position, fetched bridge.Replayed) *sharedBatch {
-	b := &sharedBatch{after: after, Replayed: bridge.Replayed{At: fetched.At, Gap: fetched.Gap}}
+	b := &sharedBatch{after: after, Replayed: bridge.Replayed{At: fetched.At, Gap: fetched.Gap, Fetched: fetched.Fetched}}
 	b.Records = slices.Clone(fetched.Records[firstAfter(fetched.Records, after):])
 	b.size = len(b.Records) * int(unsafe.Sizeof(bridge.ReplayedRecord{})+unsafe.Sizeof(b.byKey[0])+unsafe.Sizeof(b.byHash[0]))
 	var chunk []byte

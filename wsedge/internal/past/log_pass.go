@@ -4,13 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/sched"
-	"github.com/tidewire/tidewire/internal/waitctx"
-	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
 // A pass fetches a partition from Kafka for the readers that wait in its queue. It starts at the earliest of them and
@@ -23,7 +18,6 @@ import (
 //     because each further pass over the whole partition would take its share of the rate limit.
 //   - Slow readers have separate passes. Each needs just one fetch before it pauses again, and would otherwise wait for
 //     a whole pass of the others each time.
-//   - Readers that the index of keys leads have separate passes, with small fetches, so they never wait for a scan.
 //
 // A permit covers one fetch, so the passes of all partitions take turns.
 //
@@ -31,9 +25,8 @@ import (
 // Raft and live records would queue behind them in Go's scheduler.
 type pass struct {
 	// Set once.
-	queue *readQueue
-	kind  readerKind
-	first bridge.Offset // where it began
+	isSlow bool          // whether it is for slow readers
+	first  bridge.Offset // where it began
 
 	// Guarded by sharedReads.mu, and changed only by run.
 	at         bridge.Position // the next batch continues this position
@@ -43,13 +36,7 @@ type pass struct {
 	fetches    int                // how many have begun since at last changed
 	cancel     context.CancelFunc // ends the current call of Backend.Replay
 
-	// Owned by run.
-	pace       *limits.ReplayReader
-	permits    []func() // these release the permits of the current fetch
-	cpu        *sched.Permit
-	size       int       // The fetches of the current call of Backend.Replay have this size.
-	hasEmitted bool      // That call has given a batch.
-	asked      time.Time // The current fetch began then.
+	fetcher // It is owned by run.
 }
 
 const (
@@ -57,8 +44,6 @@ const (
 	maxDetour = 4
 	// maxShortReplay is the most records that a pass may have left to count as short.
 	maxShortReplay = 4096
-	// maxShortFetch is the most bytes of a sparse fetch that counts as short, however far its readers have to go.
-	maxShortFetch = 128 << 10
 	// After more than maxFetches at one position a pass is stuck, as in tiered storage that does not answer in time.
 	maxFetches = 2
 	// maxCostlyReaders is for how many readers with more than fewRecords a pass goes through one batch. The others pause,
@@ -82,7 +67,7 @@ func (q *readQueue) isWorthWaiting(g *readerGroup, records bridge.Offset) bool {
 // willReach reports whether the group is at the pass or ahead of it, and one of those that the pass is for.
 func (p *pass) willReach(g *readerGroup) bool {
 	q := p.queue
-	return g.readerKind == p.kind && !p.at.After(g.at) && q.recordsLeft(p.offset)/maxDetour <= q.recordsLeft(g.offset)
+	return g.isSlow == p.isSlow && !p.at.After(g.at) && q.recordsLeft(p.offset)/maxDetour <= q.recordsLeft(g.offset)
 }
 
 // isAwaitedBy reports whether a group waits for this pass to reach it or to end, instead of starting another.
@@ -96,7 +81,7 @@ func (p *pass) isAwaitedBy(g *readerGroup) bool {
 			return false
 		}
 		// The group does not wait for passes that were far shorter, because those could follow each other without end.
-		return g.readerKind == p.kind && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first) && q.isWorthWaiting(g, q.recordsLeft(p.offset))
+		return g.isSlow == p.isSlow && q.recordsLeft(g.offset)/2 <= q.recordsLeft(p.first) && q.isWorthWaiting(g, q.recordsLeft(p.offset))
 	}
 	return p.at == g.at || p.willReach(g) && q.isWorthWaiting(g, g.offset-p.offset)
 }
@@ -121,10 +106,10 @@ func (q *readQueue) hasPassFor(g *readerGroup) bool {
 	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.isAwaitedBy(g) })
 }
 
-// hasPassAt reports whether a pass is about to fetch for a group. A reader that skips far may have got a new pass
-// before its last one has moved on, and both would otherwise fetch all its further batches.
-func (q *readQueue) hasPassAt(g *readerGroup) bool {
-	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.at == g.at && p.kind == g.readerKind })
+// hasPassBehind reports whether a reader would wait for a pass that has yet to reach it.
+func (q *readQueue) hasPassBehind(r *LogReader) bool {
+	g := &readerGroup{groupKey: r.place(), offset: r.offset, needs: r.needs}
+	return slices.ContainsFunc(q.passes, func(p *pass) bool { return !p.at.After(r.at) && p.isAwaitedBy(g) })
 }
 
 // earliest returns the group with the lowest position among those that pass a test, or nil.
@@ -149,7 +134,7 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{queue: q, kind: g.readerKind, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset, cpu: q.reads.svc.permit(g.who, listPriority{})}
+	p := &pass{fetcher: q.newFetcher(g.who, wholeFetch), isSlow: g.isSlow, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
@@ -160,8 +145,7 @@ func (q *readQueue) startPass(g *readerGroup) {
 // cancelNeedlessFetches cancels the fetches whose readers have left, or have got their records from another pass.
 func (q *readQueue) cancelNeedlessFetches() {
 	for _, p := range q.passes {
-		isWanted := func(kind readerKind) bool { return q.groups[groupKey{p.at, kind}] != nil }
-		if p.isFetching && !slices.ContainsFunc(readerKinds[:], isWanted) {
+		if p.isFetching && q.groups[groupKey{p.at, false}] == nil && q.groups[groupKey{p.at, true}] == nil {
 			p.cancel()
 		}
 	}
@@ -169,22 +153,13 @@ func (q *readQueue) cancelNeedlessFetches() {
 
 func (p *pass) run() {
 	svc := p.queue.reads.svc
-	p.pace = svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
-	p.pace.IsSparse = p.kind.isSparse
 	for {
 		ctx, cancel := context.WithCancel(svc.Crew.Context)
 		if !p.skipToReaders(cancel) {
 			cancel()
 			return
 		}
-		// The Backend fetches and decodes in one call, and only the decoding needs the CPU.
-		err := svc.Backend.Replay(waitctx.OnResume(p.cpu.UntilWait(ctx), p.cpu.Yield), p.queue.tp, p.offset, p.size, p.beforeFetch, func(fetched bridge.Replayed) error {
-			if ctx.Err() != nil { // The Backend has then not waited for schemas, so keys and values may be undecoded.
-				return ctx.Err()
-			}
-			return p.emit(fetched)
-		})
-		p.endFetch()
+		err := p.replay(ctx, p.offset, p.beforeFetch, p.emit)
 		switch {
 		case svc.Crew.Context.Err() != nil:
 			p.fail(context.Canceled)
@@ -203,16 +178,15 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 	q := p.queue
 	q.reads.mu.Lock()
 	defer q.reads.mu.Unlock()
-	g := q.groups[groupKey{p.at, p.kind}]
+	g := q.groups[groupKey{p.at, p.isSlow}]
 	if g == nil {
-		g = q.earliest(func(g *readerGroup) bool { return p.willReach(g) && !q.hasPassAt(g) })
+		g = q.earliest(p.willReach)
 	}
 	if !p.goesOnFor(g) {
 		g = nil
 	}
 	if g != nil {
 		p.at, p.offset, p.isFetching, p.fetches, p.cancel = g.at, g.offset, true, 0, cancel
-		p.size, p.hasEmitted = q.fetchSize(g), false
 	} else {
 		q.passes = slices.DeleteFunc(q.passes, func(other *pass) bool { return other == p })
 	}
@@ -223,72 +197,34 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 
 // beforeFetch waits for the permits and the rate limit, if a reader wants the next records.
 func (p *pass) beforeFetch(ctx context.Context) error {
-	q, reads, svc := p.queue, p.queue.reads, p.queue.reads.svc
+	q, reads := p.queue, p.queue.reads
 	p.endFetch()
 	reads.mu.Lock()
-	g := q.groups[groupKey{p.at, p.kind}]
-	if !p.goesOnFor(g) || p.kind.isSparse && p.hasEmitted { // Each sparse fetch has its own size, and so its own call.
+	g := q.groups[groupKey{p.at, p.isSlow}]
+	if !p.goesOnFor(g) {
 		g = nil
 	}
 	p.isFetching = g != nil
 	p.fetches++
-	isLong := g != nil && q.needs(g) > maxShortReplay && (p.size == wholeFetch || p.size > maxShortFetch)
+	isLong := g != nil && q.needs(g) > maxShortReplay
 	q.startPasses()
 	reads.mu.Unlock()
 	if g == nil {
 		return errNobodyWaits
 	}
-	p.cpu.Class, p.cpu.KeepsClass, p.cpu.Began = sched.ShortRead, true, mono.Now()
-	if isLong {
-		p.cpu.Class = sched.LongRead
-		release, err := reads.longFetches.Acquire(ctx, g.who, svc.replayWaits)
-		if err != nil {
-			return err
-		}
-		p.permits = append(p.permits, release)
-	}
-	release, err := svc.replays.Acquire(ctx, g.who, svc.replayWaits)
-	if err != nil {
-		return err
-	}
-	p.permits = append(p.permits, release)
-	err = p.pace.Before(ctx)
-	p.asked = time.Now()
-	return err
-}
-
-func (p *pass) endFetch() {
-	p.cpu.Release()
-	p.pace.End()
-	for _, release := range p.permits {
-		release()
-	}
-	p.permits = p.permits[:0]
+	return p.beginFetch(ctx, g.who, isLong)
 }
 
 // emit hands a batch to its readers.
 func (p *pass) emit(fetched bridge.Replayed) error {
 	q := p.queue
-	took := time.Since(p.asked)
-	p.pace.Read(replayedBytes(fetched))
-	if p.kind.isSparse {
-		q.reads.indexed.Add(int64(fetched.Fetched))
-	} else {
-		q.reads.scanned.Add(int64(fetched.Fetched))
-	}
-	if HeadEpoch(q.log) != q.epoch {
-		return errNewEpoch
-	}
 	if !fetched.At.After(p.at) {
 		return nil
 	}
 	p.cpu.Yield()
 	defer p.cpu.Release()
 	batch := newSharedBatch(p.at, fetched)
-	batch.sharesFetch = p.hasEmitted && fetched.Fetched == 0
 	q.reads.mu.Lock()
-	q.costs.add(p.size, took, p.at, fetched)
-	batch.maxGap, p.hasEmitted = q.maxGap(), true
 	p.at, p.offset, p.isFetching = batch.At, max(p.offset, batch.offsetAfter(batch.At)), false
 	p.fetches = 0
 	if !fetched.LacksSchema { // The registry may have answered by the time that a later reader comes.

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
@@ -13,9 +12,9 @@ import (
 )
 
 // sharedReads has what the readers of each partition share: the queue of those that wait, the passes that fetch for
-// them, and the batches that were fetched last.
+// them, the fetches for single subjects, and the batches that were fetched last.
 //
-// The memory of batches has three limits: maxRecentBytes, a fetch for each permit of Service.replays, and a batch for
+// The memory of batches has three limits: maxRecentBytes for each recentList, a fetch for each permit of Service.replays, and a batch for
 // each permit of keptBatches.
 type sharedReads struct {
 	svc *Service
@@ -26,25 +25,15 @@ type sharedReads struct {
 
 	scanned, indexed atomic.Int64 // These count bytes for Service.ReplayedBytes.
 
-	mu          sync.Mutex
-	queues      map[queueKey]*readQueue
-	recent      []recentBatch // of all queues, oldest first
-	recentBytes int
-	expiry      *time.Timer // nil before the first batch
+	mu         sync.Mutex
+	queues     map[queueKey]*readQueue
+	ownFetches int // So many have not ended yet.
+	// Each kind of fetch has its own list, so that a scan does not evict what a subject's readers are about to take.
+	recentScans, recentOwn recentList
 }
 
-const (
-	// Recent batches serve the readers that are a little behind a pass, such as a crowd's later clients.
-	maxRecentBytes = 32 << 20
-	// minRecentBytes is the least that a batch counts for. It limits their number, because they are searched one by one.
-	minRecentBytes = 32 << 10
-	recentTime     = 5 * time.Second
-)
-
-type recentBatch struct {
-	queue   *readQueue
-	expires time.Time
-}
+// minRecentBytes is the least that a pass's batch counts for. It limits their number, which recentAfter goes through.
+const minRecentBytes = 32 << 10
 
 // Readers share only within an epoch, because their offsets may mean other records in the next. See HeadEpoch.
 type queueKey struct {
@@ -64,7 +53,9 @@ type readQueue struct {
 	groups map[groupKey]*readerGroup
 	passes []*pass
 	recent []*sharedBatch // oldest first
-	costs  fetchCosts
+
+	subjects map[subjectKey]*subjectReads
+	sizes    batchSizes
 }
 
 // A readerGroup is the readers that wait for the same records. It is never empty.
@@ -77,14 +68,9 @@ type readerGroup struct {
 }
 
 type groupKey struct {
-	at bridge.Position
-	readerKind
+	at     bridge.Position
+	isSlow bool
 }
-
-// Each kind of readers has its own passes.
-type readerKind struct{ isSlow, isSparse bool }
-
-var readerKinds = [...]readerKind{{false, false}, {false, true}, {true, false}, {true, true}}
 
 func newSharedReads(svc *Service) *sharedReads {
 	return &sharedReads{
@@ -105,18 +91,26 @@ func (s *sharedReads) recentFor(r *LogReader) *sharedBatch {
 func (s *sharedReads) recentOrEnqueue(r *LogReader) *sharedBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	q := s.queueOf(r)
+	batch := q.recentAfter(r.at)
+	if batch == nil {
+		q.enqueue(r)
+	}
+	return batch
+}
+
+// queueOf returns the reader's queue, which is new if there was none. The caller holds mu.
+func (s *sharedReads) queueOf(r *LogReader) *readQueue {
 	key := queueKey{r.log, r.epoch}
 	q := s.queues[key]
-	batch := q.recentAfter(r.at)
-	if batch != nil {
-		return batch
-	}
 	if q == nil {
-		q = &readQueue{queueKey: key, reads: s, tp: r.tp, groups: make(map[groupKey]*readerGroup)}
+		q = &readQueue{
+			queueKey: key, reads: s, tp: r.tp,
+			groups: make(map[groupKey]*readerGroup), subjects: make(map[subjectKey]*subjectReads),
+		}
 		s.queues[key] = q
 	}
-	q.enqueue(r)
-	return nil
+	return q
 }
 
 func (q *readQueue) enqueue(r *LogReader) {
@@ -206,47 +200,22 @@ func (q *readQueue) endServing(r *LogReader, err error) {
 	r.got <- err
 }
 
-// addRecent keeps a new batch, and evicts the oldest ones of all partitions to make room.
+// addRecent keeps a pass's new batch for the readers that are a little behind it, such as a crowd's later clients.
 func (q *readQueue) addRecent(batch *sharedBatch) {
-	s := q.reads
 	q.recent = append(q.recent, batch)
-	s.recent = append(s.recent, recentBatch{q, time.Now().Add(recentTime)})
-	s.recentBytes += max(batch.size, minRecentBytes)
-	for s.recentBytes > maxRecentBytes && len(s.recent) > 1 {
-		s.evictOldest()
-	}
-	if s.expiry == nil {
-		s.expiry = time.AfterFunc(recentTime, s.expire)
-	} else if len(s.recent) == 1 {
-		s.expiry.Reset(recentTime)
-	}
-}
-
-// expire evicts the batches that are older than recentTime, so that they take no memory between crowds, and do not show
-// records for long that Kafka has compacted away.
-func (s *sharedReads) expire() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for len(s.recent) > 0 {
-		left := time.Until(s.recent[0].expires)
-		if left > 0 {
-			s.expiry.Reset(left)
-			return
-		}
-		s.evictOldest()
-	}
-}
-
-func (s *sharedReads) evictOldest() {
-	q := s.recent[0].queue
-	s.recentBytes -= max(q.recent[0].size, minRecentBytes)
-	s.recent = slices.Delete(s.recent, 0, 1)
-	q.recent = slices.Delete(q.recent, 0, 1)
-	q.dropIfUnused()
+	q.reads.recentScans.add(&q.reads.mu, max(batch.size, minRecentBytes), func() {
+		q.recent = slices.Delete(q.recent, 0, 1)
+		q.dropIfUnused()
+	})
 }
 
 func (q *readQueue) dropIfUnused() {
-	if len(q.groups) == 0 && len(q.passes) == 0 && len(q.recent) == 0 {
+	if len(q.groups) == 0 && len(q.passes) == 0 && len(q.recent) == 0 && len(q.subjects) == 0 {
 		delete(q.reads.queues, q.queueKey)
 	}
+}
+
+// ReplayedBytes returns how many bytes replays have read from Kafka: by scanning, and where the index of keys led them.
+func (svc *Service) ReplayedBytes() (scanned, indexed int64) {
+	return svc.reads.scanned.Load(), svc.reads.indexed.Load()
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
-// A LogReader reads a partition from Kafka for one resume, since or history. It fetches nothing by itself: it takes
-// the batch that continues its position, from those that were fetched recently or else from a pass (log_pass.go).
+// A LogReader reads a partition from Kafka for one resume, since or history. It takes the batch that continues its
+// position: a recent one, or else from a fetch for its subject (log_own.go) or from a pass (log_pass.go).
 // Which batch it gets affects only the cost. What its client gets follows from the reader's own position and subject.
 //
 // A pass goes through its batch for each waiting reader, so a reader must wait for nothing while it takes records. If its
@@ -34,18 +34,22 @@ type LogReader struct {
 	got     chan error // ends a wait in the queue, with nil if the reader must look for its next batch; one slot
 	cpu     *sched.Permit
 
-	epoch     bridge.Epoch    // see HeadEpoch
-	at        bridge.Position // the reader has everything up to here
-	offset    bridge.Offset   // no record after at has a lower offset
-	end       bridge.Offset   // where the cache began at the last seek
-	needs     bridge.Offset   // about how many more records it will go through, if it may stop before end
-	pace      readerPace
-	kept      keptBatch
-	ahead     port.Candidates                                // This is what the index of keys has said of the records after at: see log_skip.go.
-	hasMissed bool                                           // The last candidate that the reader has passed had no record of its subject.
-	fetches   int                                            // This counts the fetches whose batches the reader has taken.
-	maxGap    bridge.Offset                                  // This is that of the last batch.
-	emit      func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
+	epoch   bridge.Epoch    // see HeadEpoch
+	at      bridge.Position // the reader has everything up to here
+	offset  bridge.Offset   // no record after at has a lower offset
+	end     bridge.Offset   // where the cache began at the last seek
+	needs   bridge.Offset   // about how many more records it will go through, if it may stop before end
+	pace    readerPace
+	kept    keptBatch
+	ahead   port.Candidates                                // This is what the index of keys has said of the records after at: see log_skip.go.
+	fetches int                                            // This counts the fetches whose batches the reader has taken.
+	emit    func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
+
+	own        *subjectReads   // It is nil until the reader has had candidates in its epoch.
+	fetch      *ownFetch       // The reader goes through this one's batches, unless it is nil.
+	requested  bridge.Position // The reader has read ahead up to here.
+	readAhead  int             // It may have so many fetches under way.
+	hasFetched bool            // The reader has chosen its own fetches, and not a pass.
 
 	wait readerWait // guarded by sharedReads.mu
 }
@@ -69,9 +73,7 @@ const (
 	waitLeaving                   // Its context has ended while it was served, so the pass must answer it.
 )
 
-func (r *LogReader) place() groupKey {
-	return groupKey{r.at, readerKind{isSlow: r.pace != paceFast, isSparse: r.isSparse()}}
-}
+func (r *LogReader) place() groupKey { return groupKey{r.at, r.pace != paceFast} }
 
 var (
 	// ErrNotYet means that the caller should resolve its position and try again.
@@ -90,20 +92,20 @@ func (svc *Service) NewLogReader(who rights.User, log *cache.Log, subject *proto
 	return &LogReader{
 		reads: svc.reads, who: who, log: log, subject: subject, got: make(chan error, 1),
 		tp:  bridge.TopicPartition{Topic: log.Topic(), Partition: log.Partition()},
-		cpu: svc.permit(who, listPriority{}), needs: math.MaxInt32,
+		cpu: svc.permit(who, listPriority{}), needs: math.MaxInt32, readAhead: maxReadAhead,
 	}
 }
 
 // Seek makes the reader continue after a position, which was resolved in that epoch.
 func (r *LogReader) Seek(at bridge.Position, how *bridge.Resolution, epoch bridge.Epoch) {
 	if epoch != r.epoch {
-		r.kept.release()
+		r.Close()
 	}
 	// After a failover, a client's position is one of the old Kafka, and how.At is its translation.
 	if how.At.After(at) {
 		at = how.At
 	}
-	r.ahead = port.Candidates{}
+	r.ahead, r.fetch, r.requested = port.Candidates{}, nil, bridge.Position{}
 	r.epoch, r.at, r.offset, r.end = epoch, at, how.Offset, r.cacheStart()
 	if r.end == 0 && at.Epoch == 0 {
 		// No record has come since the cluster's first start, so nothing says how many there are before it.
@@ -130,8 +132,11 @@ func (r *LogReader) cacheStart() bridge.Offset {
 	return 0
 }
 
-// Close releases what the reader keeps.
-func (r *LogReader) Close() { r.kept.release() }
+// Close releases what the reader keeps, and cancels the fetches that only it has wanted.
+func (r *LogReader) Close() {
+	r.kept.release()
+	r.leaveSubject()
+}
 
 // Read calls emit with consecutive batches, which have at least the records of the subject, until emit returns an error.
 // For bridge.ErrStop it returns nil. emit must neither wait nor change the records. It may return ErrPaused with the
@@ -139,6 +144,7 @@ func (r *LogReader) Close() { r.kept.release() }
 // while read waits.
 func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge.Position, error)) error {
 	defer r.cpu.Release()
+	defer func() { r.fetch = nil }() // No limit would account for its memory while the reader waits for its client.
 	r.emit = emit
 	for {
 		var batch *sharedBatch
@@ -167,15 +173,13 @@ func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge
 
 // take emits the reader's part of a batch, and moves on as far as that was taken.
 func (r *LogReader) take(batch *sharedBatch, part bridge.Replayed) error {
-	if !batch.sharesFetch {
+	if batch.Fetched > 0 { // Gaps may split one fetch into many batches.
 		r.fetches++
 	}
 	reached, err := r.emit(part)
 	switch {
 	case err == nil:
 		r.advance(batch, batch.At)
-		r.maxGap = batch.maxGap
-		err = r.skipAfter(part.Records)
 	case errors.Is(err, ErrPaused):
 		r.pause(batch, reached)
 	}
@@ -202,16 +206,23 @@ func (r *LogReader) next(ctx context.Context) (*sharedBatch, error) {
 	if batch != nil && batch.continues(r.at) {
 		return batch, nil
 	}
+	batch = r.fetch.batchAfter(r.at)
+	if batch == nil && (r.pace == pacePaused || r.isSparse()) {
+		batch, r.fetch = r.reads.recentFor(r), nil
+	}
+	if batch != nil {
+		return batch, nil
+	}
 	if r.pace == pacePaused {
-		batch = r.reads.recentFor(r)
-		if batch != nil {
-			return batch, nil
-		}
 		// The reader has lost its batch. Unless it may keep the next one, it could fetch the same records after each pause.
 		r.cpu.Release()
 		if err := r.kept.acquire(ctx, r.reads, r.who); err != nil {
 			return nil, err
 		}
+	}
+	if r.isSparse() {
+		err := r.awaitOwn(ctx)
+		return r.fetch.batchAfter(r.at), err
 	}
 	batch = r.reads.recentOrEnqueue(r)
 	if batch != nil {
@@ -246,7 +257,7 @@ func (r *LogReader) advance(batch *sharedBatch, to bridge.Position) {
 }
 
 func (r *LogReader) pause(batch *sharedBatch, at bridge.Position) {
-	r.pace = pacePaused
+	r.pace, r.fetch = pacePaused, nil
 	r.advance(batch, at)
 	if r.pace == pacePaused && r.kept.acquire(noWait, r.reads, r.who) == nil {
 		r.kept.set(batch)

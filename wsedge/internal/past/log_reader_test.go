@@ -96,8 +96,8 @@ func TestSharedReadsAreBounded(t *testing.T) {
 		reads.mu.Lock()
 		defer reads.mu.Unlock()
 		permits := reads.keptBatches.InUse() + reads.longFetches.InUse() + r.svc.replays.InUse()
-		if len(reads.queues) > 0 || reads.recentBytes > 0 || permits > 0 {
-			t.Errorf("%d queues, %d bytes and %d permits are left", len(reads.queues), reads.recentBytes, permits)
+		if len(reads.queues) > 0 || reads.recentScans.bytes > 0 || permits > 0 {
+			t.Errorf("%d queues, %d bytes and %d permits are left", len(reads.queues), reads.recentScans.bytes, permits)
 		}
 	})
 }

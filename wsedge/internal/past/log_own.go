@@ -1,0 +1,233 @@
+package past
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sort"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/wsedge/internal/stack"
+	"github.com/tidewire/tidewire/wsedge/subject"
+)
+
+// This file fetches the batches that the index of keys names for a subject. The readers of that subject share them.
+
+const (
+	// maxReadAhead is how many fetches a reader has under way, which together have about wholeFetchBytes at most.
+	maxReadAhead = 16
+	// maxShortFetch is the most bytes of a fetch that counts as short, however far its reader has to go.
+	maxShortFetch = 128 << 10
+	// ownFetchBytes is about the memory of an ownFetch without its records.
+	ownFetchBytes = 768
+)
+
+type subjectKey struct {
+	kind subject.Kind
+	key  string
+}
+
+// subjectReads is what the readers of one subject in one partition share. sharedReads.mu guards it.
+type subjectReads struct {
+	subjectKey
+	queue   *readQueue
+	readers int
+	ctx     context.Context // It ends when the last reader leaves, which cancels the fetches.
+	cancel  context.CancelFunc
+	fetches []*ownFetch // They are under way or recent, and sorted by after.
+	demand  demand
+}
+
+// An ownFetch brings a subject's records between two positions. It keeps no others, so many fit into memory.
+type ownFetch struct {
+	after bridge.Position
+	upTo  bridge.Position // This is the plan until done is closed. sharedReads.mu guards it.
+	done  chan struct{}
+	// These are set before done is closed.
+	batches []*sharedBatch
+	err     error
+	isShort bool // The batches end before the plan does.
+}
+
+// subjectReads returns those of the reader, who counts as one of their readers from then on. The caller holds mu.
+func (r *LogReader) subjectReads() *subjectReads {
+	if r.own != nil {
+		return r.own
+	}
+	q, key := r.reads.queueOf(r), subjectKey{r.subject.Kind, string(r.subject.Key)}
+	if q.subjects[key] == nil {
+		q.subjects[key] = &subjectReads{subjectKey: key, queue: q}
+	}
+	r.own = q.subjects[key]
+	r.own.readers++
+	if r.own.readers == 1 {
+		r.own.ctx, r.own.cancel = context.WithCancel(r.reads.svc.Crew.Context)
+	}
+	return r.own
+}
+
+// leaveSubject undoes subjectReads.
+func (r *LogReader) leaveSubject() {
+	s := r.own
+	r.own, r.fetch = nil, nil
+	if s == nil {
+		return
+	}
+	r.reads.mu.Lock()
+	defer r.reads.mu.Unlock()
+	s.readers--
+	if s.readers == 0 {
+		s.cancel()
+		s.demand = demand{}
+		s.remove(func(f *ownFetch) bool { return f.batches == nil })
+	}
+}
+
+func (s *subjectReads) remove(test func(*ownFetch) bool) {
+	s.fetches = slices.DeleteFunc(s.fetches, test)
+	if s.readers == 0 && len(s.fetches) == 0 && s.queue.subjects[s.subjectKey] == s {
+		delete(s.queue.subjects, s.subjectKey)
+		s.queue.dropIfUnused()
+	}
+}
+
+// find returns the fetch that has a candidate or will bring it. Otherwise it returns nil, and the index for a new one.
+func (s *subjectReads) find(c port.Candidate) (*ownFetch, int) {
+	i := sort.Search(len(s.fetches), func(i int) bool { return s.fetches[i].after.After(c.Before) })
+	if i > 0 && !c.After.After(s.fetches[i-1].upTo) {
+		return s.fetches[i-1], i
+	}
+	return nil, i
+}
+
+// awaitOwn waits for the fetch of the reader's next candidate, and makes it r.fetch.
+func (r *LogReader) awaitOwn(ctx context.Context) error {
+	r.cpu.Release()
+	f := r.request()
+	select {
+	case <-f.done:
+		r.fetch = f
+		if f.isShort {
+			r.requested = f.upTo
+		}
+		return f.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// request returns the fetch of the reader's next candidate, and starts it if need be. It also reads ahead, but not for
+// a slow client, whose records would be evicted first, and only while that leaves half of the permits to others.
+func (r *LogReader) request() (first *ownFetch) {
+	reads := r.reads
+	mayReadAhead := r.pace == paceFast && !reads.svc.replays.HasWaiters(r.who)
+	reads.mu.Lock()
+	defer reads.mu.Unlock()
+	s, list := r.subjectReads(), r.ahead.List
+	for fetches, bytes := 0, 0.0; len(list) > 0 && fetches < r.readAhead && bytes < wholeFetchBytes; fetches++ {
+		run := s.queue.sizes.nextRun(list)
+		f, i := s.find(list[0])
+		// A fetch that has failed or was evicted is repeated only when the reader needs it.
+		if f == nil && (first == nil || list[0].After.After(r.requested)) {
+			f = s.start(r, i, run)
+		}
+		passed := run.list[len(run.list)-1].After
+		if f != nil {
+			passed = f.upTo
+		}
+		if passed.After(r.requested) {
+			r.requested = passed
+		}
+		first, bytes, list = cmp.Or(first, f), bytes+run.bytes, candidatesAfter(list[1:], passed)
+		if !mayReadAhead || run.mayOverlap || reads.ownFetches >= reads.svc.Limits.Replays/2 {
+			break
+		}
+	}
+	return first
+}
+
+// start starts the fetch of a run for a reader, and inserts it at an index.
+func (s *subjectReads) start(r *LogReader, i int, run run) *ownFetch {
+	reads, ctx, who := r.reads, s.ctx, r.who
+	f := &ownFetch{after: run.list[0].Before, upTo: run.list[len(run.list)-1].After, done: make(chan struct{})}
+	s.fetches = slices.Insert(s.fetches, i, f)
+	reads.ownFetches++
+	isLong := run.size > maxShortFetch && min(r.needs, r.end-r.offset) > maxShortReplay
+	fetch := func() {
+		stack.Grow()
+		fetcher := s.queue.newFetcher(who, run.size)
+		own := subject.Subject{Kind: s.kind, Key: []byte(s.key)}
+		at, lacksSchema := f.after, false
+		var batches []*sharedBatch
+		err := fetcher.replay(ctx, run.list[0].Offset, func(ctx context.Context) error {
+			fetcher.endFetch()
+			if !run.list[0].After.After(at) { // The rest of the run is left to fetches that begin at its candidates.
+				return bridge.ErrStop
+			}
+			return fetcher.beginFetch(ctx, who, isLong)
+		}, func(fetched bridge.Replayed) error {
+			if fetched.At.After(at) {
+				batches, at = append(batches, newSharedBatch(at, only(own, fetched))), fetched.At
+				lacksSchema = lacksSchema || fetched.LacksSchema
+			}
+			if !run.list[len(run.list)-1].After.After(at) { // The Backend might otherwise wait for later records.
+				return bridge.ErrStop
+			}
+			return nil
+		})
+		if run.list[0].After.After(at) {
+			batches = nil
+		}
+		reads.mu.Lock()
+		defer reads.mu.Unlock()
+		s.finish(f, batches, lacksSchema, err)
+	}
+	if !reads.svc.Crew.TryGo(fetch) {
+		s.finish(f, nil, false, context.Canceled)
+	}
+	return f
+}
+
+// finish gives a fetch's result to its readers, and keeps it for later ones.
+func (s *subjectReads) finish(f *ownFetch, batches []*sharedBatch, lacksSchema bool, err error) {
+	reads, size, planned := s.queue.reads, ownFetchBytes, f.upTo
+	defer close(f.done)
+	reads.ownFetches--
+	for _, batch := range batches {
+		f.upTo, size = batch.At, size+batch.size
+	}
+	f.batches, f.isShort = batches, planned.After(f.upTo)
+	if len(batches) == 0 {
+		f.err = cmp.Or(err, ErrNotYet)
+	}
+	forget := func() { s.remove(func(other *ownFetch) bool { return other == f }) }
+	if f.err != nil || lacksSchema { // The registry may have answered by the time that a later reader comes.
+		forget()
+	} else {
+		reads.recentOwn.add(&reads.mu, size, forget)
+	}
+}
+
+// batchAfter returns the batch that continues a position, or nil. The fetch must be done, or nil.
+func (f *ownFetch) batchAfter(at bridge.Position) *sharedBatch {
+	if f != nil {
+		i := sort.Search(len(f.batches), func(i int) bool { return f.batches[i].At.After(at) })
+		if i < len(f.batches) && f.batches[i].continues(at) {
+			return f.batches[i]
+		}
+	}
+	return nil
+}
+
+// only returns a batch without the records of other subjects.
+func only(own subject.Subject, batch bridge.Replayed) bridge.Replayed {
+	all := batch.Records
+	batch.Records = nil
+	for i := range all {
+		if own.Matches(all[i].Key) {
+			batch.Records = append(batch.Records, all[i])
+		}
+	}
+	return batch
+}
