@@ -261,12 +261,13 @@ DEFAULTS_wake = $(call UNLESS_GIVEN,-cluster-size,1) $(call UNLESS_GIVEN,-record
 UNLESS_GIVEN = $(if $(filter $1,$(BENCHFLAGS)),,$1 $2)
 
 # BASELINES=1 also measures the releases to which a scenario's thresholds refer. They are 0.6.0 and 0.7.0 for mobile,
-# 0.7.0 and 0.8.0 for crowds, 0.8.0 and 0.9.0 for lists, and 0.10.0 for wake.
-COMPARED = $(if $(BASELINES),$(BASELINES_$(SCENARIO_GROUP)))
+# 0.7.0 and 0.8.0 for crowds, 0.8.0 and 0.9.0 for lists, 0.11.0 for wake, and 0.10.0 for wake-dense and crowds-replay.
+COMPARED = $(if $(BASELINES),$(BASELINES_$(if $(filter crowds-replay-%,$(SCENARIO)),replay,$(SCENARIO_GROUP))))
 BASELINES_mobile = -old:39467066 -previous:ae78dcf3
 BASELINES_crowds = -old:ae78dcf3 -previous:bf11aec2
 BASELINES_lists = -old:bf11aec2 -previous:4f2380a1
-BASELINES_wake = -previous:6e3ac9b6
+BASELINES_replay = -previous:6e3ac9b6
+BASELINES_wake = -old:6e3ac9b6 -previous:a9cf2de5
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh

@@ -85,11 +85,12 @@ func runBench(ctx context.Context, args []string, e env) error {
 	})
 	f.IntVar(&o.Records, "records", 1_000_000, "`records` in the scenarios ingest and wake, and keys in state")
 	f.IntVar(&o.OrderSize, "order-size", 1000, "`bytes` of a value in the scenario state")
-	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, replicated, clients, crowds, mobile, idle and state")
+	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, replicated, clients, crowds, mobile, idle, state and wake-dense")
 	f.StringVar(&o.Previous, "previous", "", "`path` of a second older build, to measure beside this one in the scenarios mobile, crowds, state, lists and wake")
-	f.StringVar(&o.Profiles, "profiles", "", "`directory` for CPU profiles of the node under test, with -local; they slow it down by a few percent")
+	f.StringVar(&o.Profiles, "profiles", "", "`directory` for CPU and heap profiles of the node under test, with -local; they slow it down by a few percent")
 	bin := f.String("bin", "bin", "`directory` with tidewire and benchkafka, for -local")
 	f.StringVar(&o.KafkaLine, "kafka-version", "4", "release `line` of the local Kafka")
+	f.DurationVar(&o.KafkaWarmup, "kafka-warmup", 5*time.Minute, "how long the local Kafka may warm up, if its CPU is not steady sooner")
 	f.StringVar(&o.Dir, "dir", "", "`directory` for the logs and data of -local; default: a new temporary one")
 	output := f.String("o", "text", "`form` of the report: text or json")
 	keep := f.String("json", "", "also write the report as JSON to this `file`")
@@ -109,7 +110,7 @@ func runBench(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: name a topic to write to with -topic, or use -local", errUsage)
 	}
 	f.warnIgnored(o.Local, "with -local", "nodes", "admin", "token", "token-file", "tls", "ca", "kafka", "kafka-tls", "kafka-ca", "kafka-sasl")
-	f.warnIgnored(!o.Local, "without -local", "servers", "centrifugo", "cluster-size", "cache-bytes", "node-memory", "env", "old", "profiles", "bin", "kafka-version")
+	f.warnIgnored(!o.Local, "without -local", "servers", "centrifugo", "cluster-size", "cache-bytes", "node-memory", "env", "old", "profiles", "bin", "kafka-version", "kafka-warmup")
 	f.warnIgnored(k.mechanism == "", "without -kafka-sasl", "kafka-user")
 	if o.ServerCPUs, err = processors(*serverCPUs); err == nil {
 		o.LoadCPUs, err = processors(*loadCPUs)

@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -11,21 +12,26 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
-// maxInspected is how much of a frame the proxy looks at. Metadata has the brokers' addresses at its start.
-const maxInspected = 8 << 10
+const (
+	// maxInspected is how much of a frame the proxy looks at. Metadata has the brokers' addresses at its start.
+	maxInspected = 8 << 10
+	// relayBuffer lets a response with a few batches pass in one write.
+	relayBuffer = 64 << 10
+)
 
-// A fetchProxy stands between nodes and brokers without TLS. It counts fetches, and delays each of them. It puts its
-// own addresses into the brokers' responses, or else the nodes would bypass it after the first metadata.
+// A fetchProxy stands between nodes and brokers. It delays requests, and counts. It puts its own addresses into the
+// brokers' responses, or else the nodes would bypass it after the first metadata.
 type fetchProxy struct {
-	delay   atomic.Int64 // The unit is nanoseconds.
-	fetches atomic.Int64
+	kafkaLink
+	tls *tls.Config // The proxy decrypts and encrypts again with it, so that it can count. It is nil without TLS.
+
+	fetches, responseBytes, connections atomic.Int64
 
 	addrs    []string
 	replaced [][2][]byte // Each pair has a broker's address and the proxy's, as Kafka's protocol encodes them.
@@ -33,9 +39,9 @@ type fetchProxy struct {
 	running  sync.WaitGroup
 }
 
-func startFetchProxy(brokers []string) (*fetchProxy, error) {
+func startFetchProxy(brokers []string, link kafkaLink, secure *tls.Config) (*fetchProxy, error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &fetchProxy{cancel: cancel}
+	p := &fetchProxy{kafkaLink: link, tls: secure, cancel: cancel}
 	var listeners []net.Listener
 	for _, broker := range brokers {
 		port, isLocal := strings.CutPrefix(broker, "127.0.0.1:")
@@ -72,49 +78,75 @@ func (p *fetchProxy) close() {
 	p.running.Wait()
 }
 
+func (p *fetchProxy) resetCounts() {
+	p.fetches.Store(0)
+	p.responseBytes.Store(0)
+	p.connections.Store(0)
+}
+
 func (p *fetchProxy) serve(ctx context.Context, node net.Conn, addr string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	context.AfterFunc(ctx, func() { _ = node.Close() })
+	closeAtEnd := func(c io.Closer) { context.AfterFunc(ctx, func() { _ = c.Close() }) }
+	closeAtEnd(node)
+	p.connections.Add(1)
+	requests, responses := node, node
+	if p.roundTrip > 0 {
+		timer, err := newPreciseTimer()
+		if err != nil {
+			return
+		}
+		closeAtEnd(timer)
+		line := newDelayLine(node, timer.sleep)
+		p.running.Go(func() { line.receive(ctx, p.roundTrip) })
+		requests = line
+	}
 	broker, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return
 	}
-	context.AfterFunc(ctx, func() { _ = broker.Close() })
+	closeAtEnd(broker)
+	if p.tls != nil { // TLS is above the delay line, so that its handshake takes round trips too.
+		requests, broker = tls.Server(requests, p.tls), tls.Client(broker, p.tls)
+		responses = requests
+	}
 	p.running.Go(func() {
 		defer cancel()
-		relayFrames(broker, node, func(request []byte) {
+		relayFrames(broker, requests, func(request []byte, _ int64) {
 			if len(request) >= 2 && kmsg.Key(binary.BigEndian.Uint16(request)) == kmsg.Fetch {
 				p.fetches.Add(1)
-				_ = mono.Sleep(ctx, time.Duration(p.delay.Load()))
+				_ = mono.Sleep(ctx, p.fetchDelay)
 			}
 		})
 	})
-	relayFrames(node, broker, func(response []byte) {
+	relayFrames(responses, broker, func(response []byte, size int64) {
+		p.responseBytes.Add(size)
 		for _, pair := range p.replaced {
-			copy(response, bytes.ReplaceAll(response, pair[0], pair[1]))
+			if bytes.Contains(response, pair[0]) {
+				copy(response, bytes.ReplaceAll(response, pair[0], pair[1]))
+			}
 		}
 	})
 }
 
 // relayFrames copies Kafka's frames until a connection fails. inspect may change the start of each before it is sent.
-func relayFrames(to, from net.Conn, inspect func(frame []byte)) {
+func relayFrames(to io.Writer, from io.Reader, inspect func(start []byte, size int64)) {
 	const head = 4
-	buffer := make([]byte, head+maxInspected)
+	buffer := make([]byte, head+relayBuffer)
 	for {
 		_, err := io.ReadFull(from, buffer[:head])
 		size := int64(binary.BigEndian.Uint32(buffer))
-		start := buffer[:head+min(size, maxInspected)]
+		start := buffer[:head+min(size, relayBuffer)]
 		if err == nil {
 			_, err = io.ReadFull(from, start[head:])
 		}
 		if err != nil {
 			return
 		}
-		inspect(start[head:])
+		inspect(start[head:head+min(size, maxInspected)], size)
 		_, err = to.Write(start)
-		if err == nil && size > maxInspected {
-			_, err = io.CopyN(to, from, size-maxInspected)
+		if err == nil && size > relayBuffer {
+			_, err = io.CopyN(to, from, size-relayBuffer)
 		}
 		if err != nil {
 			return

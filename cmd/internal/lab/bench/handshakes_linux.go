@@ -316,7 +316,7 @@ func (r *crowdRun) measureCrowd(ctx context.Context, v map[string]float64) error
 	clients, cpu := float64(len(order.Tokens)), after.cpu-before.cpu
 	v["conns"], v["not_back"], v["elections"] = clients, clients-float64(back.Ready), float64(termsAfter-terms)
 	v["closed"], v["rss_mb"], v["generator_s"] = float64(window.count.closed+back.Closed), float64(after.rss)/1e6, generator.cpu.Seconds()
-	v["peak_ratio"] = float64(after.peak) / (crowdMemoryMiB << 20)
+	v["peak_mb"], v["peak_ratio"] = float64(after.peak)/1e6, float64(after.peak)/(crowdMemoryMiB<<20)
 	if order.App != nil {
 		v["refused_ops"] = float64(back.Refused)
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/tidewire/tidewire/cmd/internal/lab/rig"
 )
+
+// errNodeSays means that a node has sent an error or has closed the WebSocket.
+var errNodeSays = errors.New("the node says")
 
 // A listClient opens lists, and only counts their rows, because it shares the cores with the node. Each subscription
 // gets a new WebSocket, as an app's does. GET requests share a connection, as a backend's do.
@@ -113,7 +117,7 @@ func (c *listClient) follow(op []byte, take func(frame []byte) (isDone bool, err
 		case op == rig.OpPing: // The node paces lists by its pings.
 			return c.send(rig.OpPong, payload)
 		case op == rig.OpClose, bytes.HasPrefix(payload, []byte(`{"op":"error"`)):
-			return fmt.Errorf("the node says %.200q", payload)
+			return fmt.Errorf("%w %.200q", errNodeSays, payload)
 		default:
 			isDone, err = take(payload)
 		}

@@ -56,12 +56,14 @@ type Options struct {
 	Centrifugo  string   // path of the program; empty: do not measure it
 	KafkaPath   string   // path of benchkafka; empty: use Brokers, a Kafka only for this bench
 	KafkaLine   string   // release line of Kafka; empty: 4
+	// KafkaWarmup limits the time for which a new Kafka warms up. Zero means five minutes.
+	KafkaWarmup time.Duration
 	// FloorCommand runs the floor program. Flags are appended to it.
 	FloorCommand []string
 	// WorkerCommand runs the program Worker.
 	WorkerCommand []string
 	Dir           string // folder for logs and data
-	Profiles      string // directory for the node's CPU profiles, which slow it down; empty: none
+	Profiles      string // directory for the node's CPU and heap profiles, which slow it down; empty: none
 }
 
 // The servers that a local bench compares.
@@ -117,6 +119,7 @@ func (o *Options) fill() error {
 	setDefault(&o.Records, 1_000_000)
 	setDefault(&o.OrderSize, 1000)
 	setDefault(&o.KafkaLine, "4")
+	setDefault(&o.KafkaWarmup, 5*time.Minute)
 	if o.Progress == nil {
 		o.Progress = func(string, ...any) {}
 	}

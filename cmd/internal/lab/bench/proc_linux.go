@@ -174,7 +174,7 @@ func tail(file string) string {
 type usage struct {
 	cpu     time.Duration // since its start
 	rss     int64         // current resident memory, in bytes
-	peak    int64         // the most resident memory since its start, in bytes
+	peak    int64         // the most resident memory since its start or resetPeak, in bytes
 	anon    int64         // the part of rss that is not pages of files
 	written int64         // bytes written to files and sockets since its start
 	disk    int64         // bytes that it has caused to be written to a disk
@@ -220,6 +220,11 @@ func usageOf(pid int) (usage, error) {
 		return usage{}, fmt.Errorf("/proc/%d/io: %w", pid, err)
 	}
 	return usage{cpu: cpu, rss: rss, anon: anon << 10, peak: peak << 10, written: written, disk: disk - cancelled}, nil
+}
+
+// resetPeak lowers the peak of a process's resident memory to its current value.
+func resetPeak(pid int) error {
+	return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0)
 }
 
 // parseStat returns the sum of utime and stime, which are the 14th and 15th field. The second field

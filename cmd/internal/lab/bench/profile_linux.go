@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -11,8 +12,8 @@ import (
 	"time"
 )
 
-// A profiler writes CPU profiles of the node under test to a folder, one for each measured
-// window.
+// A profiler writes a CPU profile and a heap profile of the node under test to a folder, for each
+// measured window.
 type profiler struct {
 	dir    string // empty: write no profiles
 	taking sync.WaitGroup
@@ -32,10 +33,14 @@ func (p *profiler) start(b *bench, scenario, admin string, d time.Duration) {
 		p.taken = make(map[string]int)
 	}
 	p.taken[scenario]++
-	path := filepath.Join(p.dir, fmt.Sprintf("%s-%d.pprof", scenario, p.taken[scenario]))
+	path := filepath.Join(p.dir, fmt.Sprintf("%s-%d", scenario, p.taken[scenario]))
 	p.mu.Unlock()
 	p.taking.Go(func() {
-		if err := p.write(path, admin, seconds); err != nil {
+		err := p.write(path+".pprof", admin, fmt.Sprint("profile?seconds=", seconds), d)
+		if err == nil { // The window is not over yet, so the heap is still that of the load.
+			err = p.write(path+".heap", admin, "heap", 0)
+		}
+		if err != nil {
 			b.o.Progress("NOTE: no profile: %v", err)
 		}
 	})
@@ -43,13 +48,22 @@ func (p *profiler) start(b *bench, scenario, admin string, d time.Duration) {
 
 func (p *profiler) wait() { p.taking.Wait() }
 
-func (p *profiler) write(path, admin string, seconds int) error {
+func (p *profiler) write(path, admin, profile string, takes time.Duration) error {
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(seconds)*time.Second+adminWait)
+	var data bytes.Buffer
+	if err := saveProfile(&data, admin, profile, takes); err != nil {
+		return err
+	}
+	return os.WriteFile(path, data.Bytes(), 0o644)
+}
+
+// saveProfile asks a node for one of Go's profiles, whose name may have a query.
+func saveProfile(to io.Writer, admin, profile string, takes time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), takes+adminWait)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", admin, seconds), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/debug/pprof/"+profile, nil)
 	if err != nil {
 		return err
 	}
@@ -61,13 +75,6 @@ func (p *profiler) write(path, admin string, seconds int) error {
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s", req.URL, resp.Status)
 	}
-	f, err := os.Create(path)
-	if err != nil {
-		return err
-	}
-	if _, err := io.Copy(f, io.LimitReader(resp.Body, 64<<20)); err != nil {
-		_ = f.Close()
-		return err
-	}
-	return f.Close()
+	_, err = io.Copy(to, io.LimitReader(resp.Body, 64<<20))
+	return err
 }

@@ -99,6 +99,9 @@ func (b *bench) replayDay(ctx context.Context, s *Scenario, server string, d *da
 	if err := r.measureUsual(ctx, v); err != nil {
 		return nil, err
 	}
+	if err := resetPeak(nodes.cluster.List[0].Proc.Cmd.Process.Pid); err != nil {
+		return nil, err
+	}
 	b.prof.start(b, fmt.Sprint(s.Name, "-", s.Clients, "-", server), nodes.cluster.List[0].Admin, resumeEvery+b.o.Duration)
 	defer b.prof.wait()
 	before, err1 := b.kafkaUsage()

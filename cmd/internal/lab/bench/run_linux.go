@@ -31,8 +31,9 @@ type bench struct {
 	days  map[int]*day        // by Scenario.dayRecords
 	apps  map[int]*appData    // by the number of clients
 
-	listTable *listTable // It is nil until the scenario lists runs.
-	wakeData  *wakeData  // It is nil until one of the scenarios wake-… runs.
+	listTable *listTable      // It is nil until the scenario lists runs.
+	secure    *secureListener // It is nil unless a scenario needs TLS to Kafka.
+	wakeData  *wakeData       // It is nil until one of the scenarios wake-… runs.
 }
 
 // Run measures what the options say and returns the report. If it returns an error, the report has
@@ -103,6 +104,20 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			return nil, err
 		}
 	}
+	// Scenarios whose nodes stay up have all their runs before the next nodes start, because a start takes long.
+	for rest := scenarios; len(rest) > 0; {
+		count := 1
+		for count < len(rest) && rest[count].wake.sharesProcesses(rest[0].wake) {
+			count++
+		}
+		b.runAll(ctx, rest[:count])
+		rest = rest[count:]
+	}
+	return b.finish(ctx, scenarios)
+}
+
+// runAll makes all runs of some scenarios.
+func (b *bench) runAll(ctx context.Context, scenarios []Scenario) {
 	for run := 1; run <= b.o.Runs && ctx.Err() == nil; run++ {
 		for i := range scenarios {
 			for _, server := range orderOfRun(run, scenarios[i].possible(&b.o)) {
@@ -113,7 +128,6 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			}
 		}
 	}
-	return b.finish(ctx, scenarios)
 }
 
 // orderOfRun reverses the servers in every second run. A measurement leaves work to Kafka and the disk,
@@ -307,8 +321,14 @@ func (b *bench) prepareLocal() error {
 		return nil
 	}
 	b.o.Progress("Kafka is starting; logs are in %s", b.o.Dir)
-	if b.kafka, err = spawn(b.o.LoadCPUs, filepath.Join(b.o.Dir, "kafka.log"), os.Environ(), b.o.KafkaPath,
-		"-version", b.o.KafkaLine, "-dir", filepath.Join(b.o.Dir, "kafka")); err != nil {
+	args := []string{"-version", b.o.KafkaLine, "-dir", filepath.Join(b.o.Dir, "kafka")}
+	if slices.ContainsFunc(b.o.selected(), func(s Scenario) bool { return s.wake.isSecure }) {
+		if b.secure, err = newSecureListener(b.o.Dir); err != nil {
+			return err
+		}
+		args = append(args, b.secure.kafkaFlags()...)
+	}
+	if b.kafka, err = spawn(b.o.LoadCPUs, filepath.Join(b.o.Dir, "kafka.log"), os.Environ(), b.o.KafkaPath, args...); err != nil {
 		return err
 	}
 	// Long, because the first start may have to download Kafka.
@@ -320,6 +340,12 @@ func (b *bench) prepareLocal() error {
 	brokers, release, _ := strings.Cut(line, " ")
 	b.brokers = strings.Split(brokers, ",")
 	b.report.Machine["Kafka"] = release + ", one broker"
+	if b.secure != nil {
+		if err := b.secure.createUser(b.brokers); err != nil {
+			b.kafka.stop(startWait)
+			return fmt.Errorf("kafka's user for SCRAM: %w", err)
+		}
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"regexp"
+	"slices"
 	"time"
 )
 
@@ -159,6 +160,9 @@ func Scenarios() []Scenario {
 	replay := func(name, about string, clients, records int) Scenario {
 		s := crowd(name, about, clients, "", "", Target{Metric: "kafka_days", AtMost: true, Bound: 3})
 		s.dayRecords = records
+		// The rate of a crowd is the inverse of its time, and must be at least 0.85 of the previous build's.
+		s.Targets[slices.Index(s.Targets, backAsBefore)] = Target{Metric: "resume_s", Over: ServerPrevious, AtMost: true, Bound: 1 / 0.85}
+		s.Targets = append(s.Targets, Target{Metric: "peak_mb", Over: ServerPrevious, AtMost: true, Bound: 1.5})
 		return s
 	}
 	manyReplays := replay("replay-2000", "2,000 clients replay a day of their own keys, from 600,000 records", 2000, 600_000)
@@ -293,6 +297,9 @@ func (o *Options) selected() []Scenario {
 		if o.Scenarios != "" && !isNamed || s.LocalOnly && !o.Local || s.kind == kindStorm && o.ClusterSize < 2 {
 			continue
 		}
+		if s.wake.isSecure && o.KafkaPath == "" { // Only the bench's own Kafka has the listener.
+			continue
+		}
 		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
@@ -341,7 +348,8 @@ func (s *Scenario) possible(o *Options) []string {
 	case o.Previous == "":
 	case s.kind == kindState:
 		out = append(out, ServerPrevious, ServerPrevious+withMapping)
-	case s.group == "crowds", s.kind == kindLists, s.kind == kindListsAndWrites, s.kind == kindWake:
+	case s.group == "crowds", s.kind == kindLists, s.kind == kindListsAndWrites,
+		s.kind == kindWake && s.wake.baseline() == ServerPrevious:
 		out = append(out, ServerPrevious)
 	}
 	switch {
@@ -349,7 +357,8 @@ func (s *Scenario) possible(o *Options) []string {
 	case s.kind == kindState:
 		out = append(out, ServerOld, ServerOld+withMapping)
 	case s.forms == nil && (s.kind == kindSteady || s.kind == kindIdle || s.kind == kindPeer),
-		s.kind == kindReplicated, s.kind == kindLists, s.kind == kindCrowd, s.kind == kindFleet && !s.fills:
+		s.kind == kindReplicated, s.kind == kindLists, s.kind == kindCrowd, s.kind == kindFleet && !s.fills,
+		s.kind == kindWake && s.wake.baseline() == ServerOld:
 		out = append(out, ServerOld)
 	}
 	if s.kind == kindReplicated {

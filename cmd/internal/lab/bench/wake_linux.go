@@ -1,12 +1,17 @@
 package bench
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -32,8 +37,14 @@ const (
 // wakeData has what the scenarios wake-… share, because writing and reading a topic take longer than measuring.
 type wakeData struct {
 	topics map[wakeLayout]*wakeTopic
-	setup  wakeSetup             // All running nodes have this setup.
-	nodes  map[string]*wakeNodes // The key is the server. A build's nodes are idle while the other build is measured.
+	nodes  map[wakeKey]*wakeNodes
+	last   *Scenario // The running nodes have been started for this scenario, or kept for it.
+	due    []string  // These servers have not had their turn in it yet.
+}
+
+type wakeKey struct {
+	wakeSetup
+	server string
 }
 
 // A wakeTopic has the records that the phones have missed. All builds and runs read the same one.
@@ -41,24 +52,34 @@ type wakeTopic struct {
 	*producer
 	phones []string // A phone's name is its key, or the first segment of its keys.
 	each   int      // Each phone has so many records.
+	rooms  []string // A room's name is like a phone's. Each has roomRecords records.
 }
 
-func (t *wakeTopic) records() int { return len(t.phones) * t.each }
+func (t *wakeTopic) records() int { return len(t.phones)*t.each + len(t.rooms)*roomRecords }
+
+// owner returns the phone or room of the topic's record i, and the number of that record among its own. Phones and
+// rooms each take turns, and are mixed evenly, so the records of each are spread over the whole topic.
+func (t *wakeTopic) owner(i int) (name string, n int) {
+	ofRoomsBefore := func(i int) int { return i * len(t.rooms) * roomRecords / t.records() }
+	at, names := i-ofRoomsBefore(i), t.phones
+	if ofRoomsBefore(i+1) > ofRoomsBefore(i) {
+		at, names = ofRoomsBefore(i), t.rooms
+	}
+	return names[at%len(names)], at / len(names)
+}
 
 // wakeNodes is a cluster that has read a topic, and whose cache no longer has it. Centrifugo keeps it in memory.
 type wakeNodes struct {
 	*contender
+	env       []string    // The nodes have these variables in every scenario.
 	proxy     *fetchProxy // It is nil if the nodes reach Kafka directly.
 	phones    *phones
-	usualRate float64   // This is the last result of wake-16, or zero.
-	lastPhone time.Time // The last scenario with phones ended then.
+	usualRate float64 // This is the last result of wake-16, or zero.
 }
 
 func (n *wakeNodes) close() {
 	n.contender.close()
-	if n.proxy != nil {
-		n.proxy.close()
-	}
+	n.closeProxy()
 	if n.cluster != nil {
 		for _, node := range n.cluster.List {
 			_ = os.RemoveAll(node.Dir) // The logs remain.
@@ -66,15 +87,33 @@ func (n *wakeNodes) close() {
 	}
 }
 
-func (d *wakeData) closeNodes() {
-	for _, n := range d.nodes {
-		n.close()
+func (n *wakeNodes) closeProxy() {
+	if n.proxy != nil {
+		n.proxy.close()
+		n.proxy = nil
 	}
-	clear(d.nodes)
+}
+
+// stop ends all nodes, and keeps their data.
+func (d *wakeData) stop() (err error) {
+	for _, n := range d.nodes {
+		err = errors.Join(err, n.stop())
+	}
+	return err
+}
+
+// drop ends a server, and deletes its data.
+func (d *wakeData) drop(key wakeKey) {
+	if n := d.nodes[key]; n != nil {
+		n.close()
+		delete(d.nodes, key)
+	}
 }
 
 func (d *wakeData) close() {
-	d.closeNodes()
+	for _, n := range d.nodes {
+		n.close()
+	}
 	for _, t := range d.topics {
 		dropTopic(t.producer)
 	}
@@ -83,50 +122,122 @@ func (d *wakeData) close() {
 // wake measures one of the scenarios wake-… for one build.
 func (b *bench) wake(ctx context.Context, s *Scenario, server string) (_ map[string]map[string]float64, err error) {
 	if b.wakeData == nil {
-		b.wakeData = &wakeData{topics: map[wakeLayout]*wakeTopic{}, nodes: map[string]*wakeNodes{}}
+		b.wakeData = &wakeData{topics: map[wakeLayout]*wakeTopic{}, nodes: map[wakeKey]*wakeNodes{}}
 	}
-	d, c := b.wakeData, s.wake
-	if d.setup != c.wakeSetup || c.isIntake {
-		d.closeNodes()
-		d.setup = c.wakeSetup
+	d, v := b.wakeData, map[string]float64{}
+	key := wakeKey{s.wake.wakeSetup, server}
+	switch {
+	case s.wake.isIntake:
+		err = b.measureIntake(ctx, key, v)
+	case d.last != s || !slices.Contains(d.due, server):
+		err = b.prepareWakeNodes(ctx, s)
 	}
-	topic := d.topics[c.wakeLayout]
-	if topic == nil {
-		topic, err = b.writeWakeTopic(ctx, c.wakeLayout)
-		if err != nil {
-			return nil, err
-		}
-		d.topics[c.wakeLayout] = topic
+	if err == nil && !s.wake.isIntake {
+		d.due = slices.DeleteFunc(d.due, func(due string) bool { return due == server })
+		err = errors.Join(b.measurePhones(ctx, s, server, d.nodes[key], v), d.nodes[key].died())
 	}
-	n := d.nodes[server]
-	if n == nil {
-		n, err = b.startWakeNodes(ctx, server, c.wakeSetup, topic)
-		if err != nil {
-			return nil, err
-		}
-		d.nodes[server] = n
-	}
-	v := map[string]float64{}
-	if c.isIntake {
-		err = n.measureIntake(v, topic.records())
-	} else {
-		err = b.measurePhones(ctx, s, server, n, v)
-	}
-	err = errors.Join(err, n.died())
-	if err != nil || c.isIntake {
-		n.close()
-		delete(d.nodes, server)
+	if err != nil {
+		d.drop(key)
+		d.last = nil
 	}
 	return map[string]map[string]float64{server: v}, err
 }
 
-// writeWakeTopic fills a new topic. The phones take turns, so the records of each are spread over the whole topic.
+// prepareWakeNodes leaves only the scenario's servers running, and waits until they have returned their unused memory.
+func (b *bench) prepareWakeNodes(ctx context.Context, s *Scenario) (err error) {
+	d := b.wakeData
+	last := d.last
+	d.last, d.due = s, s.possible(&b.o)
+	if last != nil && last.wake.withoutLone() == s.wake.withoutLone() && last.Clients < s.Clients {
+		return nil // A smaller crowd of the same kind leaves less memory than this one needs.
+	}
+	var clusters []*wakeNodes
+	for _, server := range d.due {
+		n, err := b.wakeNodesOf(ctx, wakeKey{s.wake.wakeSetup, server})
+		if err != nil {
+			return err
+		}
+		if n.cluster != nil {
+			clusters = append(clusters, n)
+		}
+	}
+	if last == nil || !last.wake.sharesProcesses(s.wake) {
+		err = d.stop()
+		for _, n := range clusters { // The builds start together, because each waits seconds for its elections.
+			if err == nil {
+				err = n.start(b, s.wake)
+			}
+		}
+	}
+	for _, n := range clusters {
+		if err == nil {
+			err = n.awaitReady(ctx)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return releaseMemory(ctx, clusters)
+}
+
+// releaseMemory makes nodes collect garbage until their resident memory stops falling. Go returns memory slowly, so
+// the peak of a scenario would otherwise be that of an earlier one, or of the start.
+func releaseMemory(ctx context.Context, clusters []*wakeNodes) error {
+	const step, noticeable, steadySteps = 250 * time.Millisecond, 1 << 20, 2
+	for before, steady := int64(math.MaxInt64), 0; steady < steadySteps; {
+		var rss int64
+		for _, n := range clusters {
+			err1 := saveProfile(io.Discard, n.front().Admin, "heap?gc=1", 0)
+			u, err2 := usageOf(n.front().Proc.Cmd.Process.Pid)
+			if err := errors.Join(err1, err2); err != nil {
+				return err
+			}
+			rss += u.rss
+		}
+		if steady++; rss < before-noticeable {
+			before, steady = rss, 0
+		}
+		if err := mono.Sleep(ctx, step); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// wakeNodesOf returns a server that has read the topic of its setup. Its nodes may be stopped.
+func (b *bench) wakeNodesOf(ctx context.Context, key wakeKey) (_ *wakeNodes, err error) {
+	d := b.wakeData
+	if n := d.nodes[key]; n != nil {
+		return n, nil
+	}
+	topic := d.topics[key.wakeLayout]
+	if topic == nil {
+		topic, err = b.writeWakeTopic(ctx, key.wakeLayout)
+		if err != nil {
+			return nil, err
+		}
+		d.topics[key.wakeLayout] = topic
+	}
+	n, err := b.startWakeNodes(ctx, key.server, key.wakeSetup, topic)
+	if err == nil {
+		d.nodes[key] = n
+	}
+	return n, err
+}
+
+// writeWakeTopic fills a new topic. Unless it is short, half of its records are those of rooms.
 func (b *bench) writeWakeTopic(ctx context.Context, layout wakeLayout) (*wakeTopic, error) {
 	records := b.o.Records
+	t := &wakeTopic{}
 	if layout.isShort {
 		records = records * 3 / 10
+	} else {
+		for room := range records / 2 / roomRecords {
+			t.rooms = append(t.rooms, fmt.Sprint("room", room))
+		}
+		records -= len(t.rooms) * roomRecords
 	}
-	t := &wakeTopic{each: min(layout.each, records)}
+	t.each = min(layout.each, records)
 	count := wakePartitions
 	if layout.each > 0 {
 		count = records / t.each
@@ -148,19 +259,23 @@ func (b *bench) writeWakeTopic(ctx context.Context, layout wakeLayout) (*wakeTop
 	b.o.Progress("  writing %d records", t.records())
 	_, err = createTopic(ctx, p.cl, p.topic, wakePartitions, true)
 	if err == nil {
+		// A room in several partitions has its last records by timestamp, so no two records have the same.
+		first := time.Now().Add(-time.Duration(t.records()) * time.Millisecond)
 		err = b.fill(ctx, p.topic, t.records(), func(bulk *producer, i int) {
 			bulk.namesChannel = b.o.Centrifugo != ""
-			key, n := t.phones[i%len(t.phones)], i/len(t.phones)
+			key, n := t.owner(i)
 			to := `,"to":"` + key + `"}`
 			value := appendValue(make([]byte, 0, p.size), time.Now().UnixNano(), uint64(n), max(MinSize, p.size-len(to)+1))
 			if layout.isSpread {
 				key = fmt.Sprint(key, "/", n)
 			}
-			bulk.write([]byte(key), append(value[:len(value)-1], to...))
+			at := first.Add(time.Duration(i) * time.Millisecond)
+			bulk.writeRecord(&kgo.Record{Key: []byte(key), Value: append(value[:len(value)-1], to...), Timestamp: at})
 			if (i+1)%wakeFlush == 0 {
 				_ = bulk.flush(ctx) // The producer and the context keep their errors, and fill returns them.
 			}
-		}, kgo.ProducerBatchMaxBytes(wakeBatch), kgo.ManualFlushing())
+		}, kgo.ProducerBatchMaxBytes(wakeBatch), kgo.ManualFlushing(),
+			kgo.RecordDeliveryTimeout(0), kgo.RecordRetries(10)) // The timeout would count from a record's timestamp.
 	}
 	if err != nil {
 		dropTopic(p)
@@ -187,25 +302,16 @@ func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSet
 	if setup.isMapped {
 		env = append(env, "TIDEWIRE_SUBJECTS="+mappedTopic+"="+topic.topic+":${value.to}")
 	}
-	if setup.isProxied {
-		n.proxy, err = startFetchProxy(b.brokers)
-		if err != nil {
-			return nil, err
-		}
-		env = append(env, "TIDEWIRE_KAFKA_BROKERS="+n.proxy.brokers())
-	}
 	b.topics++
 	n.cluster, err = b.startCluster(b.programOf(server), fmt.Sprintf("%s-%d", topic.topic, b.topics), topic.topic, env)
 	if err != nil {
 		return nil, err
 	}
+	n.env = n.cluster.Env
 	read := day{producer: topic.producer, records: topic.records()}
 	err = read.readBy(ctx, n.tidewire)
 	if err == nil {
-		err = n.cluster.WaitReady(ctx)
-	}
-	if err == nil {
-		err = n.awaitEmptyCache(ctx, n.cluster.List[0])
+		err = n.awaitReady(ctx)
 	}
 	unix.Sync()
 	return n, err
@@ -213,7 +319,7 @@ func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSet
 
 // fillCentrifugo starts one server, and waits until it has published the whole topic.
 func (n *wakeNodes) fillCentrifugo(ctx context.Context, b *bench, topic *wakeTopic) error {
-	err := n.startCentrifugo(ctx, b, centrifugoSetup{source: topic.producer, servers: 1, history: topic.each})
+	err := n.startCentrifugo(ctx, b, centrifugoSetup{source: topic.producer, servers: 1, history: roomRecords})
 	if err != nil {
 		return err
 	}
@@ -224,6 +330,59 @@ func (n *wakeNodes) fillCentrifugo(ctx context.Context, b *bench, topic *wakeTop
 		}
 		return err
 	})
+}
+
+// stop ends the nodes and their proxy, and keeps the voters' data.
+func (n *wakeNodes) stop() (err error) {
+	defer n.closeProxy()
+	if n.edges != nil {
+		n.edges.Close()
+		n.edges = nil
+	}
+	for i := 0; n.cluster != nil && i < n.cluster.Len(); i++ {
+		if n.cluster.Running(i) {
+			err = errors.Join(err, n.cluster.Stop(i))
+		}
+	}
+	return err
+}
+
+// start starts stopped nodes with the case's link to Kafka, and does not wait for them.
+func (n *wakeNodes) start(b *bench, c wakeCase) (err error) {
+	env, brokers := slices.Clone(n.env), b.brokers
+	var secure *tls.Config
+	if c.isSecure {
+		env, brokers, secure = append(env, b.secure.nodeEnv()...), []string{b.secure.addr()}, b.secure.tls
+	}
+	if c.isProxied {
+		n.proxy, err = startFetchProxy(brokers, c.kafkaLink, secure)
+		if err != nil {
+			return err
+		}
+		env = append(env, "TIDEWIRE_KAFKA_BROKERS="+n.proxy.brokers())
+	}
+	n.cluster.Env = env
+	for i := range n.cluster.Len() {
+		err = errors.Join(err, n.cluster.Start(i))
+	}
+	if err == nil && c.isOnEdge {
+		err = b.startEdges(n.tidewire, 1)
+	}
+	return err
+}
+
+// front returns the node that gets the phones.
+func (n *wakeNodes) front() *rig.Node { return cmp.Or(n.edges, n.cluster).List[0] }
+
+func (n *wakeNodes) awaitReady(ctx context.Context) error {
+	err := n.cluster.WaitReady(ctx)
+	if err == nil && n.edges != nil {
+		err = n.edges.WaitReady(ctx)
+	}
+	if err == nil {
+		err = n.awaitEmptyCache(ctx, n.front())
+	}
+	return err
 }
 
 func (n *wakeNodes) awaitEmptyCache(ctx context.Context, node *rig.Node) error {
@@ -239,10 +398,21 @@ func (n *wakeNodes) awaitEmptyCache(ctx context.Context, node *rig.Node) error {
 	})
 }
 
-// measureIntake notes what the first node has spent since its start. It stops that node, so that the index's size
+// measureIntake notes what the first of new nodes has spent since its start. It stops that node, so that the index's size
 // includes what the node writes only then.
-func (n *wakeNodes) measureIntake(v map[string]float64, records int) error {
-	node := n.cluster.List[0]
+func (b *bench) measureIntake(ctx context.Context, key wakeKey, v map[string]float64) error {
+	d := b.wakeData
+	d.drop(key)
+	d.last = nil
+	err := d.stop()
+	if err != nil {
+		return err
+	}
+	n, err := b.wakeNodesOf(ctx, key)
+	if err != nil {
+		return err
+	}
+	node, records := n.cluster.List[0], n.phones.topic.records()
 	u, err1 := usageOf(node.Proc.Cmd.Process.Pid)
 	err2 := n.cluster.Stop(0)
 	size, err3 := folderSize(filepath.Join(node.Dir, keyIndexDir))
@@ -265,82 +435,88 @@ func folderSize(dir string) (size int64, _ error) {
 }
 
 // measurePhones sends the scenario's phones to the first voter, or to a new edge.
-func (b *bench) measurePhones(ctx context.Context, s *Scenario, server string, n *wakeNodes, v map[string]float64) error {
-	node := &rig.Node{}
-	if n.cluster != nil {
-		node = n.cluster.List[0]
+func (b *bench) measurePhones(ctx context.Context, s *Scenario, server string, n *wakeNodes, v map[string]float64) (err error) {
+	var addr, admin string
+	var pid int
+	if n.cluster == nil {
+		addr, pid = n.hosts[0], n.pids()[0]
 	} else {
-		node.Client = n.hosts[0]
+		node := n.front()
+		addr, admin, pid = node.Client, node.Admin, node.Proc.Cmd.Process.Pid
 	}
-	if s.wake.isOnEdge {
-		err := b.startEdges(n.tidewire, 1)
-		if n.edges != nil {
-			defer n.edges.Close()
-		}
-		if err != nil {
-			return err
-		}
-		node = n.edges.List[0]
-		err = errors.Join(n.edges.WaitReady(ctx), n.awaitEmptyCache(ctx, node))
-		if err != nil {
-			return err
-		}
-	}
-	if n.proxy != nil {
-		n.proxy.delay.Store(int64(s.wake.delay))
-	}
-	// The node must have dropped what it has fetched for the scenario before.
-	err := mono.Sleep(ctx, time.Until(n.lastPhone.Add(recentFetches)))
-	if err == nil {
-		err = n.phones.prepare(ctx, node.Client, b.o.Warmup)
-	}
-	defer func() { n.lastPhone = time.Now() }()
+	err = errors.Join(n.phones.prepare(ctx, addr, s.wake.rooms, b.o.Warmup), resetPeak(pid))
 	if err != nil {
 		return err
 	}
-	if n.cluster != nil {
-		b.prof.start(b, s.Name+"-"+server, node.Admin, b.o.Duration)
+	if admin != "" {
+		b.prof.start(b, s.Name+"-"+server, admin, b.o.Duration)
 		defer b.prof.wait()
 	}
+	if n.proxy != nil {
+		n.proxy.resetCounts()
+	}
 	if s.wake.hasLone {
-		err = n.measureLone(ctx, s.wake.hasReader, b.o.Duration, v)
+		err = n.measureLone(ctx, pid, s.wake.hasReader, b.o.Duration, v)
 	}
-	if err != nil || s.Clients == 0 {
-		return err
+	if err == nil && s.Clients > 0 {
+		err = n.measureCrowd(ctx, s, b.clientsOf(s), b.o.Duration, v)
 	}
-	began := time.Now()
-	waits, err := n.phones.crowd(ctx, b.clientsOf(s), b.o.Duration)
-	rate := float64(len(waits)) / time.Since(began).Seconds()
-	use, _, errUse := n.usage()
-	v["phones_s"], v["phones_wait_ms"], v["rss_mb"] = rate, spread(waits).Median, float64(use.rss)/1e6
-	switch {
-	case s.wake.isOnEdge:
-	case s.Clients == usualPhones:
-		n.usualRate = rate
-	case n.usualRate > 0:
-		v["phones_ratio"] = rate / n.usualRate
+	if s.wake.rooms > 0 {
+		v["rooms_failed"] = float64(n.phones.failed.Load())
 	}
+	if first := n.phones.firstFailure.Load(); first != nil {
+		b.o.Progress("  the first room that failed: %v", *first)
+	}
+	use, errUse := usageOf(pid)
+	v["peak_mb"], v["rss_mb"] = float64(use.peak)/1e6, float64(use.rss)/1e6
 	return errors.Join(err, errUse)
 }
 
-func (n *wakeNodes) measureLone(ctx context.Context, hasReader bool, window time.Duration, v map[string]float64) error {
+func (n *wakeNodes) measureLone(ctx context.Context, pid int, hasReader bool, window time.Duration, v map[string]float64) error {
 	if hasReader { // The node's CPU would mostly be the reader's, so it is left out.
 		waits, err := n.phones.loneBesideReader(ctx, window)
 		v["lone_ms"], v["lone_max_ms"] = spread(waits).Median, spread(waits).Max
 		return err
 	}
-	pid := n.pids()[0]
-	if n.proxy != nil {
-		n.proxy.fetches.Store(0)
-	}
 	before, err1 := usageOf(pid)
 	waits, err2 := n.phones.lone(ctx, window)
 	after, err3 := usageOf(pid)
-	count := float64(len(waits))
-	v["lone_ms"], v["lone_max_ms"] = spread(waits).Median, spread(waits).Max
-	v["lone_cpu_ms"] = millis(after.cpu-before.cpu) / count
-	if n.proxy != nil {
-		v["lone_fetches"] = float64(n.proxy.fetches.Load()) / count
+	if len(waits) > 0 {
+		v["lone_ms"], v["lone_max_ms"] = spread(waits).Median, spread(waits).Max
+		v["lone_cpu_ms"] = millis(after.cpu-before.cpu) / float64(len(waits))
 	}
+	n.noteTraffic(v, "lone", len(waits))
 	return errors.Join(err1, err2, err3)
+}
+
+func (n *wakeNodes) measureCrowd(ctx context.Context, s *Scenario, atATime int, window time.Duration, v map[string]float64) error {
+	began := time.Now()
+	waits, err := n.phones.crowd(ctx, atATime, window)
+	rate := float64(len(waits)) / time.Since(began).Seconds()
+	v[s.wake.rateMetric()] = rate
+	if len(waits) > 0 {
+		v["phones_wait_ms"] = spread(waits).Median
+	}
+	n.noteTraffic(v, "each", len(waits))
+	switch {
+	case s.wake.isProxied:
+	case s.Clients == usualPhones:
+		n.usualRate = rate
+	case n.usualRate > 0:
+		v["phones_ratio"] = rate / n.usualRate
+	}
+	return err
+}
+
+// noteTraffic notes what the proxy has counted while so many phones were served, and resets its counts.
+func (n *wakeNodes) noteTraffic(v map[string]float64, prefix string, served int) {
+	if n.proxy == nil {
+		return
+	}
+	v["kafka_conns"] += float64(n.proxy.connections.Load())
+	if served > 0 {
+		v[prefix+"_fetches"] = float64(n.proxy.fetches.Load()) / float64(served)
+		v[prefix+"_kafka_mb"] = float64(n.proxy.responseBytes.Load()) / 1e6 / float64(served)
+	}
+	n.proxy.resetCounts()
 }

@@ -1,8 +1,10 @@
 package bench
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,14 +13,14 @@ import (
 func TestBenchOfPhonesThatWake(t *testing.T) {
 	o := local(t)
 	t.Parallel()
-	o.Scenarios, o.ClusterSize, o.Previous = "wake", 1, o.Tidewire
+	o.Scenarios, o.ClusterSize, o.Previous, o.Old = "wake", 1, o.Tidewire, o.Tidewire
 	r, err := Run(t.Context(), o)
 	var want []string
-	for _, s := range wakeScenarios() {
-		want = append(want, s.Name+" tidewire", s.Name+" previous")
+	for _, s := range o.selected() {
+		want = append(want, s.Name+" tidewire", s.Name+" "+s.wake.baseline())
 	}
 	check(t, r, err, want)
-	for _, s := range wakeScenarios() {
+	for _, s := range o.selected() {
 		for _, target := range s.Targets {
 			f := r.figure(s.Name, target.Metric)
 			if len(f.Servers) != 2 || target.Over != "" && f.Ratios[target.Over].Median <= 0 {
@@ -26,9 +28,10 @@ func TestBenchOfPhonesThatWake(t *testing.T) {
 			}
 		}
 	}
-	fetches, _ := r.spread("wake-far-5", "lone_fetches", ServerTidewire)
-	if fetches.Median == 0 {
-		t.Error("the proxy has counted no fetches")
+	for _, name := range []string{"lone_fetches", "lone_kafka_mb"} {
+		if counted, _ := r.spread("wake-2ms-rooms-lone", name, ServerTidewire); counted.Median == 0 {
+			t.Errorf("the proxy has counted no %s", name)
+		}
 	}
 	// A delay only makes a phone slower, so this holds on a busy machine too.
 	longest, _ := r.spread("wake-far-50", "lone_max_ms", ServerTidewire)
@@ -64,6 +67,43 @@ func TestResumeCheck(t *testing.T) {
 			isLive, err = check.frame([]byte(c.frames[i]))
 		}
 		if isLive != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: live %v, error %v", name, isLive, err)
+		}
+	}
+}
+
+func TestRoomCheck(t *testing.T) {
+	const subbed, live = `{"op":"subbed","last":50}`, `{"op":"live"}`
+	msgs := func(key string, from, to uint64) (frames []string) {
+		for n := from; n < to; n++ {
+			frames = append(frames, `{"op":"msg","subject":"/t/`+key+`","data":`+string(appendValue(nil, 1, n, MinSize))+"}")
+		}
+		return frames
+	}
+	for name, c := range map[string]struct {
+		subbed    string
+		frames    []string
+		want      string
+		isCounted bool
+	}{
+		"the last 50":      {subbed, msgs("a", 10, 60), "", false},
+		"the first 50":     {subbed, msgs("a", 0, 50), "wrong", false},
+		"one too many":     {subbed, msgs("a", 9, 60), "wrong", false},
+		"without the last": {subbed, msgs("a", 10, 59), "49 of 50", false},
+		"out of order":     {subbed, append(msgs("a", 11, 60), msgs("a", 10, 11)...), "out of order", false},
+		"repeated":         {subbed, append(msgs("a", 10, 30), msgs("a", 29, 60)...), "repeated", false},
+		"of another room":  {subbed, msgs("ab", 10, 60), "wrong", false},
+		"a gap":            {subbed, append(msgs("a", 10, 30), `{"op":"gap"}`), "gap", true},
+		"limited":          {`{"op":"subbed","last":50,"last_limited":"fetches"}`, msgs("a", 30, 60), "fetches", true},
+	} {
+		check, frames := newRoomCheck("/t/a", true), slices.Concat([]string{c.subbed}, c.frames, []string{live})
+		var isLive bool
+		var err error
+		for i := 0; i < len(frames) && err == nil; i++ {
+			isLive, err = check.frame([]byte(frames[i]))
+		}
+		if isLive != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) ||
+			errors.Is(err, errRoomFailed) != c.isCounted {
 			t.Errorf("%s: live %v, error %v", name, isLive, err)
 		}
 	}

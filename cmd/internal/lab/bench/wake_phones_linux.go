@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -16,6 +17,9 @@ import (
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
+// failurePause keeps a phone whose room has failed from filling the cores with its next attempts.
+const failurePause = 100 * time.Millisecond
+
 // phones are the clients of the scenarios wake-…. Each has slept since before the topic's first record.
 type phones struct {
 	topic  *wakeTopic
@@ -23,6 +27,10 @@ type phones struct {
 	addr   string
 	vector [][3]int64 // It has the position before the first record of each partition.
 	woken  atomic.Int64
+
+	rooms        int // The phones open one of so many rooms. If it is zero, they resume.
+	failed       atomic.Int64
+	firstFailure atomic.Pointer[error]
 
 	isAtCentrifugo bool
 }
@@ -61,9 +69,9 @@ func (p *phones) exchange(ctx context.Context, path string, op []byte, handle fu
 	return nil
 }
 
-// prepare chooses the phones' node. It asks where the topic begins, and lets one phone open the connections to Kafka.
-func (p *phones) prepare(ctx context.Context, addr string, rest time.Duration) error {
-	p.addr = addr
+// prepare chooses the phones' node. It asks where the topic begins, and warms the node up with lone phones.
+func (p *phones) prepare(ctx context.Context, addr string, rooms int, warmup time.Duration) error {
+	p.addr, p.rooms = addr, rooms
 	if p.vector == nil && !p.isAtCentrifugo {
 		err := p.subscribe(ctx, map[string]any{"subject": p.subject("*"), "since": "1d"}, func(frame []byte) (bool, error) {
 			if !bytes.HasPrefix(frame, []byte(`{"op":"subbed"`)) {
@@ -78,17 +86,37 @@ func (p *phones) prepare(ctx context.Context, addr string, rest time.Duration) e
 			return err
 		}
 	}
-	_, err := p.wakeNext(ctx)
-	if err != nil {
-		return err
-	}
-	return mono.Sleep(ctx, rest)
+	_, err := p.lone(ctx, warmup)
+	p.failed.Store(0)
+	p.firstFailure.Store(nil)
+	return err
 }
 
-// wakeNext resumes another phone, and returns the milliseconds until it is live. The step from one phone to the next
-// is a large prime, because neighbours share batches.
-func (p *phones) wakeNext(ctx context.Context) (float64, error) {
-	name := p.topic.phones[p.woken.Add(1)*2_147_483_647%int64(len(p.topic.phones))]
+// next returns another of the names. The step from one to the next is a large prime, because neighbours share batches.
+func (p *phones) next(names []string) string {
+	return names[p.woken.Add(1)*2_147_483_647%int64(len(names))]
+}
+
+// wakeNext lets another phone resume or open a room, and appends the milliseconds until it is live. A room that fails
+// is only counted.
+func (p *phones) wakeNext(ctx context.Context, waits []float64) (_ []float64, err error) {
+	var took float64
+	if p.rooms > 0 {
+		took, err = p.openRoom(ctx, p.rooms)
+	} else {
+		took, err = p.resume(ctx)
+	}
+	if errors.Is(err, errRoomFailed) {
+		p.failed.Add(1)
+		p.firstFailure.CompareAndSwap(nil, new(err))
+		return waits, mono.Sleep(ctx, failurePause)
+	}
+	return append(waits, took), err
+}
+
+// resume resumes another phone, and returns the milliseconds until it is live.
+func (p *phones) resume(ctx context.Context) (float64, error) {
+	name := p.next(p.topic.phones)
 	if p.isAtCentrifugo {
 		commands := `{"id":1,"connect":{}}` + "\n" + `{"id":2,"subscribe":{"channel":"` + name + `","recover":true}}`
 		check, began := newResumeCheck(name, p.topic.each, true), time.Now()
@@ -112,7 +140,8 @@ func (p *phones) wakeNext(ctx context.Context) (float64, error) {
 // A resumeCheck accepts only a resume that brings each of a phone's records once, and no gap.
 type resumeCheck struct {
 	subject   []byte
-	isOrdered bool // The records are in one partition.
+	isOrdered bool   // The records are in one partition.
+	first     uint64 // This is the number of the oldest wanted record.
 	seen      []bool
 	got       int
 }
@@ -126,6 +155,7 @@ func (c *resumeCheck) frame(frame []byte) (isLive bool, _ error) {
 	switch {
 	case bytes.HasPrefix(frame, []byte(`{"op":"msg"`)):
 		_, n, _, found, _ := nextStamp(frame)
+		n -= c.first // An older record wraps around, and is refused like one too many.
 		if !found || !bytes.Contains(frame, c.subject) || n >= uint64(len(c.seen)) || c.seen[n] || c.isOrdered && int(n) != c.got {
 			return false, fmt.Errorf("after %d records, one is wrong, repeated or out of order: %.200s", c.got, frame)
 		}
@@ -168,18 +198,17 @@ func isGap(frame []byte) bool {
 
 // lone wakes one phone after the other during a window, and returns their waits. After each the node rests for as long
 // as it took, so that no phone waits for the replay rate that the one before has used.
-func (p *phones) lone(ctx context.Context, window time.Duration) (waits []float64, _ error) {
-	for end := time.Now().Add(window); len(waits) == 0 || time.Now().Before(end); {
-		took, err := p.wakeNext(ctx)
+func (p *phones) lone(ctx context.Context, window time.Duration) (waits []float64, err error) {
+	for end := time.Now().Add(window); ; {
+		began := time.Now()
+		waits, err = p.wakeNext(ctx, waits)
 		if err == nil {
-			err = mono.Sleep(ctx, min(time.Duration(took*float64(time.Millisecond)), time.Second))
+			err = mono.Sleep(ctx, min(time.Since(began), time.Second))
 		}
-		if err != nil {
-			return nil, err
+		if err != nil || time.Now().After(end) {
+			return waits, err
 		}
-		waits = append(waits, took)
 	}
-	return waits, nil
 }
 
 // loneBesideReader is like lone, while another client reads the whole topic again and again.
@@ -222,13 +251,13 @@ func (p *phones) crowd(ctx context.Context, atATime int, window time.Duration) (
 	var all sync.WaitGroup
 	for i := range waits {
 		all.Go(func() {
-			for len(waits[i]) == 0 || time.Now().Before(end) {
-				took, err := p.wakeNext(ctx)
+			for isFirst := true; isFirst || time.Now().Before(end); isFirst = false {
+				var err error
+				waits[i], err = p.wakeNext(ctx, waits[i])
 				if err != nil {
 					cancel(err)
 					return
 				}
-				waits[i] = append(waits[i], took)
 			}
 		})
 	}

@@ -75,6 +75,9 @@ func TestServersOfScenarios(t *testing.T) {
 			o := o
 			o.Previous = "x"
 			want := []string{ServerTidewire, ServerPrevious}
+			if strings.HasPrefix(s.Name, "wake-dense-") {
+				want = []string{ServerTidewire, ServerOld}
+			}
 			if slices.Contains([]string{"wake-lone", "wake-16", "wake-200", "wake-600", "wake-2000"}, s.Name) {
 				want = []string{ServerTidewire, ServerCentrifugo, ServerPrevious}
 			}

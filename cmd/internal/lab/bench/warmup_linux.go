@@ -13,7 +13,6 @@ import (
 // Until Java has compiled the code that Kafka uses most, Kafka needs up to three times the CPU, and its compiler takes a whole core.
 const (
 	warmupWindow = 5 * time.Second
-	maxWarmup    = 5 * time.Minute
 	// Kafka is warm when its CPU in steadyWindows windows differs by at most the factor steadySpread, and its compiler is idle.
 	steadyWindows = 3
 	steadySpread  = 1.15
@@ -40,7 +39,7 @@ func isWarm(windows []kafkaLoad) bool {
 
 // warmKafka gives Kafka the work of the scenarios until it is warm: small requests of a producer, of nodes and of a plain consumer.
 func (b *bench) warmKafka(ctx context.Context) (err error) {
-	b.o.Progress("Kafka warms up until its CPU is steady, for at most %v", maxWarmup)
+	b.o.Progress("Kafka warms up until its CPU is steady, for at most %v", b.o.KafkaWarmup)
 	restore, err := b.shareProcessors()
 	if restore != nil {
 		defer func() { err = errors.Join(err, restore()) }()
@@ -61,8 +60,8 @@ func (b *bench) warmKafka(ctx context.Context) (err error) {
 	defer plain.close()
 	m, began := &measurement{b: b, s: s, sys: sys}, time.Now()
 	for windows := []kafkaLoad{}; !isWarm(windows); {
-		if time.Since(began) > maxWarmup {
-			b.problem("Kafka's CPU was not steady after %v, so runs may differ much: does something else run on this machine?", maxWarmup)
+		if time.Since(began) > b.o.KafkaWarmup {
+			b.problem("Kafka's CPU was not steady after %v, so runs may differ much: does something else run on this machine?", b.o.KafkaWarmup)
 			break
 		}
 		load, err := m.kafkaLoadAt(ctx, s.Rate, warmupWindow)

@@ -20,21 +20,27 @@ func main() {
 	version := flag.String("version", "4", "release `line`")
 	dir := flag.String("dir", "", "`directory` for its data and logs")
 	heap := flag.String("heap", "3g", "of the JVM")
+	config := map[string]string{
+		"num.network.threads": "3", "num.io.threads": "8",
+		"log.segment.delete.delay.ms": "1000", // else the topic of one measurement leaves the disk during another
+	}
+	flag.Func("set", "`name=value` for the broker; a value that starts with a comma extends a list", func(s string) error {
+		name, value, _ := strings.Cut(s, "=")
+		config[name] = value
+		return nil
+	})
 	flag.Parse()
-	if err := run(*version, *dir, *heap); err != nil {
+	if err := run(*version, *dir, *heap, config); err != nil {
 		fmt.Fprintln(os.Stderr, "benchkafka:", err)
 		os.Exit(1)
 	}
 }
 
-func run(version, dir, heap string) error {
+func run(version, dir, heap string, config map[string]string) error {
 	// Ctrl-C in the terminal also reaches this process, and would end it before it has stopped
 	// Kafka. So it ignores the signal, and stops Kafka when its input ends.
 	signal.Ignore(os.Interrupt)
-	k, err := kafkatest.StartAlone(kafkatest.Options{Version: version, Config: map[string]string{
-		"num.network.threads": "3", "num.io.threads": "8",
-		"log.segment.delete.delay.ms": "1000", // else the topic of one measurement leaves the disk during another
-	}}, dir,
+	k, err := kafkatest.StartAlone(kafkatest.Options{Version: version, Config: config}, dir,
 		// The collector stays that of the tests: on two cores G1 pauses as long, and twice as often. With a
 		// small heap it would stop Kafka for 30 ms in each window, which is a third of the slowest 1%.
 		"-Xmx"+heap, "-Xms"+heap, "-XX:NewRatio=1",
