@@ -51,7 +51,7 @@ func TestStormOfReplays(t *testing.T) {
 		fake.ControlKey(int16(kmsg.Fetch), func(kmsg.Request) (kmsg.Response, error, bool) {
 			fake.KeepControl()
 			if s.isSlow.Load() {
-				fake.SleepControl(func() { time.Sleep(10 * time.Millisecond) })
+				fake.SleepControl(func() { time.Sleep(100 * time.Millisecond) })
 			}
 			return nil, nil, false
 		})
@@ -70,7 +70,7 @@ func TestStormOfReplays(t *testing.T) {
 		s.c.addEdge("e1")
 		for i := 0; i < 12 && !t.Failed(); i++ {
 			s.write()
-			hasCrowd := i%6 == 5
+			hasCrowd, since := i%6 == 5, time.Now().UnixMilli()
 			if hasCrowd {
 				s.writeLargeBatches()
 			}
@@ -85,7 +85,7 @@ func TestStormOfReplays(t *testing.T) {
 				s.check(subject)
 			}
 			if hasCrowd {
-				s.checkCrowd()
+				s.checkCrowd(since)
 			}
 		}
 		if s.c.nodes[0].metric("tidewire_replay_indexed_bytes_total")+s.c.nodes[1].metric("tidewire_replay_indexed_bytes_total")+
@@ -230,20 +230,20 @@ func (s *replayStorm) check(subject string) {
 }
 
 // checkCrowd starts subscriptions on one node within a few round trips. Many have the same subject but another filter.
-func (s *replayStorm) checkCrowd() {
+func (s *replayStorm) checkCrowd(since int64) {
 	t, node := s.t, []int{0, 1, stormEdge}[s.r.IntN(3)]
 	time.Sleep(time.Minute)
 	var checks []func()
-	for range 24 {
+	for range 32 {
 		subject := []string{"/t/u%d/0", "/t/u%d/", "/t/u%d/*", "/t/u%d/*", "/inbox/%d", "/inbox/%d"}[s.r.IntN(6)]
-		subject = fmt.Sprintf(subject, s.r.IntN(8))
+		subject = fmt.Sprintf(subject, s.r.IntN(12))
 		filter := []string{"kind=0", "kind=1", "kind>0", "kind<9"}[s.r.IntN(4)]
-		_, want := getHistory(t, s.c.addr(scanningVoter), url.Values{"subject": {subject}, "since": {"0"}, "filter": {filter}, "limit": {"1000"}})
-		k, delay := dial(t, s.c.addr(node)), time.Duration(s.r.IntN(40))*time.Millisecond
+		_, want := getHistory(t, s.c.addr(scanningVoter), url.Values{"subject": {subject}, "since": {fmt.Sprint(since)}, "filter": {filter}, "limit": {"1000"}})
+		k, delay := dial(t, s.c.addr(node)), time.Duration(s.r.IntN(120))*time.Millisecond
 		defer k.c.CloseNow()
 		checks = append(checks, func() {
 			time.Sleep(delay)
-			k.raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":%q,"since":0,"filter":%q}`, subject, filter))
+			k.raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":%q,"since":%d,"filter":%q}`, subject, since, filter))
 			var got []*frame
 			for f := k.next(); f.Op != "live" && f.Op != "error"; f = k.next() {
 				if f.Op == "msg" {
