@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/internal/stack"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -105,16 +106,14 @@ func (s *subjectReads) find(c port.Candidate) (*ownFetch, int) {
 func (r *LogReader) awaitOwn(ctx context.Context) error {
 	r.cpu.Release()
 	f := r.request()
-	select {
-	case <-f.done:
-		r.fetch = f
-		if f.isShort {
-			r.requested = f.upTo
-		}
-		return f.err
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := waitctx.Closed(ctx, f.done); err != nil {
+		return err
 	}
+	r.fetch = f
+	if f.isShort {
+		r.requested = f.upTo
+	}
+	return f.err
 }
 
 // request returns the fetch of the reader's next candidate, and starts it if need be. It also reads ahead, but not for
@@ -125,6 +124,9 @@ func (r *LogReader) request() (first *ownFetch) {
 	reads.mu.Lock()
 	defer reads.mu.Unlock()
 	s, list := r.subjectReads(), r.ahead.List
+	if f, _ := s.find(list[0]); f != nil && f.batches != nil {
+		return f
+	}
 	for fetches, bytes := 0, 0.0; len(list) > 0 && fetches < r.readAhead && bytes < wholeFetchBytes; fetches++ {
 		run := s.queue.sizes.nextRun(list)
 		f, i := s.find(list[0])
