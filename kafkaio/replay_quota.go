@@ -28,11 +28,28 @@ type fetchPacer struct {
 
 	mu       sync.Mutex
 	served   [quotaSeconds]servedSecond
-	rate     float64   // This many fetches may start in a second at pauseEnd. It is 0 before the first throttle.
-	byteRate float64   // More may start if they have only this many bytes in a second.
-	overrun  int       // This is the size of the last answer that exceeded its limit, because a batch comes whole.
 	pauseEnd time.Time // The last throttle ends then.
-	next     time.Time // The next fetch may start then.
+	// Each fetch counts towards both rates. If it counted only towards the cheaper one, a mix would exceed both.
+	fetches, bytes pacedRate
+	overrun        int // This is the size of the last answer that exceeded its limit, because a batch comes whole.
+}
+
+// A pacedRate allows an amount of fetches or bytes.
+type pacedRate struct {
+	perSecond float64   // This holds at pauseEnd. It is 0 before the first throttle.
+	next      time.Time // The rate allows the next fetch then.
+}
+
+// charge counts an amount, of which it allows twice as much for each minute since pauseEnd.
+func (r *pacedRate) charge(amount int, now, pauseEnd time.Time) {
+	if r.perSecond == 0 {
+		return
+	}
+	if r.next.Before(now) {
+		r.next = now
+	}
+	rate := r.perSecond * math.Exp2(max(0, now.Sub(pauseEnd).Minutes()))
+	r.next = r.next.Add(time.Duration(float64(amount) / rate * float64(time.Second)))
 }
 
 // A servedSecond counts the fetches that were answered in one second of mono.Milliseconds.
@@ -65,28 +82,17 @@ func (p *fetchPacer) wait(ctx context.Context, maxBytes int) (pacedFetch, error)
 	}
 }
 
-// tryStart returns how long the next fetch must still wait. If that is 0, the fetch counts as started.
+// tryStart returns how long the next fetch must still wait. If that is not positive, the fetch counts as started.
 func (p *fetchPacer) tryStart(maxBytes int) (pacedFetch, time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, f := time.Now(), pacedFetch{maxBytes, max(maxBytes, p.overrun)}
-	if now.Before(p.next) {
-		return f, p.next.Sub(now)
+	left := min(p.fetches.next.Sub(now), p.bytes.next.Sub(now))
+	if left <= 0 {
+		p.fetches.charge(1, now, p.pauseEnd)
+		p.bytes.charge(f.expected, now, p.pauseEnd)
 	}
-	p.next = now.Add(p.interval(now, f.expected))
-	return f, 0
-}
-
-// interval returns for how long a fetch of a size delays the next. The caller holds mu.
-func (p *fetchPacer) interval(now time.Time, bytes int) time.Duration {
-	if p.rate == 0 {
-		return 0
-	}
-	seconds := 1 / p.rate
-	if p.byteRate > 0 {
-		seconds = min(seconds, float64(bytes)/p.byteRate)
-	}
-	return time.Duration(seconds * float64(time.Second) / math.Exp2(max(0, now.Sub(p.pauseEnd).Minutes())))
+	return f, left
 }
 
 // answered records the size of a fetch's answer and its throttle time, which is 0 within the quota.
@@ -104,7 +110,9 @@ func (p *fetchPacer) answered(f pacedFetch, bytes int, throttle time.Duration) {
 		if bytes > f.maxBytes {
 			p.overrun = bytes
 		}
-		p.next = p.next.Add(max(0, p.interval(now, bytes)-p.interval(now, f.expected)))
+		if now.After(p.pauseEnd) { // A correction must not shorten the pause.
+			p.bytes.charge(bytes-f.expected, now, p.pauseEnd)
+		}
 		return
 	}
 	// Fetches that were already under way report the same excess, so they only extend the pause.
@@ -115,10 +123,10 @@ func (p *fetchPacer) answered(f pacedFetch, bytes int, throttle time.Duration) {
 				fetches, bytes = fetches+count.fetches, bytes+count.bytes
 			}
 		}
-		p.rate = max(minFetchRate, float64(fetches)/quotaSeconds/2)
-		p.byteRate = float64(bytes) / quotaSeconds / 2
+		p.fetches.perSecond = max(minFetchRate, float64(fetches)/quotaSeconds/2)
+		p.bytes.perSecond = max(1, float64(bytes)/quotaSeconds/2)
 	}
 	if end := now.Add(throttle); end.After(p.pauseEnd) {
-		p.pauseEnd, p.next = end, end
+		p.pauseEnd, p.fetches.next, p.bytes.next = end, end, end
 	}
 }

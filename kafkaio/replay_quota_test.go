@@ -128,3 +128,70 @@ func TestPacerCountsFetchesOrBytes(t *testing.T) {
 		})
 	}
 }
+
+// Scans and small fetches together want far more than a quota of bytes or of requests allows, and the mix changes. The
+// quota must be unexceeded nearly all the time, or the broker would throttle the live feed too.
+func TestAMixOfFetchesLeavesEitherQuotaToTheFeed(t *testing.T) {
+	const large, small, seconds = 1 << 20, 16 << 10, 600
+	for name, cost := range map[string]func(bytes int) time.Duration{
+		"bytes":    func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / (4 << 20) },
+		"requests": func(int) time.Duration { return time.Second / 100 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var mu sync.Mutex
+				var used, total time.Duration // The quota allows one second of costs in each second.
+				excess := func() time.Duration { return max(0, used-quotaSeconds*time.Second) }
+				p := newFetchPacer()
+				fetch := func(ctx context.Context, maxBytes, size int) {
+					for f, err := p.wait(ctx, maxBytes); err == nil; f, err = p.wait(ctx, maxBytes) {
+						time.Sleep(2 * time.Millisecond)
+						mu.Lock()
+						used += cost(size)
+						throttle := excess()
+						if throttle > 0 {
+							used -= cost(size) // Kafka answers without records, and does not count them.
+						} else {
+							total += cost(size)
+							time.AfterFunc(quotaSeconds*time.Second, func() {
+								mu.Lock()
+								defer mu.Unlock()
+								used -= cost(size)
+							})
+						}
+						mu.Unlock()
+						p.answered(f, size, throttle)
+					}
+				}
+				var readers sync.WaitGroup
+				for i := range 1 + maxIndexedFetches {
+					readers.Go(func() {
+						maxBytes, size := 1, small
+						if i == 0 {
+							maxBytes, size = large, large
+						} else {
+							time.Sleep(seconds / 3 * time.Second)
+						}
+						ctx, cancel := context.WithTimeout(t.Context(), 2*seconds/3*time.Second)
+						defer cancel()
+						fetch(ctx, maxBytes, size)
+					})
+				}
+				full := 0
+				for range 10 * seconds {
+					time.Sleep(100 * time.Millisecond)
+					mu.Lock()
+					if used > quotaSeconds*time.Second*98/100 {
+						full++
+					}
+					mu.Unlock()
+				}
+				readers.Wait()
+				t.Logf("the quota was full in %d samples, and has served %v", full, total)
+				if full > 10*seconds/10 || total < seconds*time.Second/3 {
+					t.Errorf("want at most %d samples, and a third of the quota used", seconds)
+				}
+			})
+		})
+	}
+}
