@@ -232,7 +232,7 @@ func (s *replayStorm) check(subject string) {
 // checkCrowd starts subscriptions on one node within a few round trips. Many have the same subject but another filter.
 func (s *replayStorm) checkCrowd(since int64) {
 	t, node := s.t, []int{0, 1, stormEdge}[s.r.IntN(3)]
-	time.Sleep(time.Minute)
+	time.Sleep(10 * time.Second) // The node drops what it has fetched for the other checks.
 	var checks []func()
 	for range 32 {
 		subject := []string{"/t/u%d/0", "/t/u%d/", "/t/u%d/*", "/t/u%d/*", "/inbox/%d", "/inbox/%d"}[s.r.IntN(6)]

@@ -13,10 +13,13 @@
 //
 // # Shared fetches
 //
-// After an outage thousands of clients need nearly the same records, so LogReaders share their fetches:
+// A LogReader takes the batch that continues its position. Readers share what was fetched in the last five seconds.
 //
-//  1. A reader takes the batch that continues its position from those that were fetched in the last five seconds. If
-//     there is none, it waits in the partition's readQueue (see readerWait).
+// If the index of keys names its records, the reader fetches just their batches, several at once (see ownFetch). The
+// readers of one subject share these fetches. But after an outage thousands of clients need nearly every batch, so a
+// reader scans with the others if that is cheaper (see prefersScan), and so does one that the index cannot lead:
+//
+//  1. The reader waits in the partition's readQueue (see readerWait).
 //  2. A pass, which is a goroutine, fetches for that queue. It starts at the earliest reader, only moves forward, and
 //     hands each batch to all readers whose position the batch continues. It ends when no reader waits ahead of it.
 //  3. A reader that cannot take more pauses (see readerPace), and the pass goes on without it. The reader later continues
