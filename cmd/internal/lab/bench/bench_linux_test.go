@@ -258,7 +258,7 @@ func TestBenchOfReplaysAndSlowLists(t *testing.T) {
 	r, err := runEnough(t, o, whatever)
 	check(t, r, err, []string{"crowds-replay-2000 tidewire", "crowds-slow-lists tidewire"})
 	for i, figure := range []string{"fewer_ratio", "fast_p99_ms"} {
-		if i < len(r.Samples) && (r.Samples[i].Values[figure] == 0 || r.Samples[i].Values["not_back"] != 0) {
+		if i < len(r.Samples) && (r.Samples[i].Values[figure] == 0 || r.Samples[i].Values["peak_mb"] == 0 || r.Samples[i].Values["not_back"] != 0) {
 			t.Error(oneLine(r.Samples[i].Values))
 		}
 	}

@@ -398,8 +398,8 @@ func (n *wakeNodes) awaitEmptyCache(ctx context.Context, node *rig.Node) error {
 	})
 }
 
-// measureIntake notes what the first of new nodes has spent since its start. It stops that node, so that the index's size
-// includes what the node writes only then.
+// measureIntake notes what the first of new nodes has spent since its start. It stops that node, so that the index's
+// size includes what the node writes only then.
 func (b *bench) measureIntake(ctx context.Context, key wakeKey, v map[string]float64) error {
 	d := b.wakeData
 	d.drop(key)
