@@ -188,7 +188,8 @@ func TestWhatReadersCostKafka(t *testing.T) {
 		"a lone burst":        {1, 1000, 1, 1, false, 2, 5 * batch, 1},
 		"a lone dense key":    {50, 1000, 1, 1, true, 32, 50_000 * 512 * 11 / 10, 1},
 		// One scan has 25 fetches. Each reader may first fetch one batch, because the node does not know their size yet.
-		"a dense crowd": {500, 100, 200, 200, true, 200 + 100, 50_000 * 512 * 13 / 10, 64},
+		"a dense crowd":                     {500, 100, 200, 200, true, 200 + 100, 50_000 * 512 * 13 / 10, 64},
+		"a crowd that asks the index again": {50, 1000, 16, 16, true, 16 + 32, 50_000 * 512 * 12 / 10, 16},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

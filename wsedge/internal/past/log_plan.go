@@ -99,7 +99,8 @@ func (r *LogReader) prefersScan() bool {
 	if s.demand.to == 0 {
 		s.demand.from = from
 	}
-	s.demand = demand{min(from, s.demand.from), max(to, s.demand.to), density}
+	// The subject is probably as dense after its candidates. Otherwise a pass would lose its readers at their ends.
+	s.demand = demand{min(from, s.demand.from), max(to, min(r.end, from+r.needs)), density}
 	total, sampled := 0.0, 0
 	for _, other := range q.subjects {
 		d := other.demand
