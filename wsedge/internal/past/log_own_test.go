@@ -188,8 +188,7 @@ func TestWhatReadersCostKafka(t *testing.T) {
 		"a lone burst":        {1, 1000, 1, 1, false, 2, 5 * batch, 1},
 		"a lone dense key":    {50, 1000, 1, 1, true, 32, 50_000 * 512 * 11 / 10, 1},
 		// One scan has 25 fetches. Each reader may first fetch one batch, because the node does not know their size yet.
-		"a dense crowd":                     {500, 100, 200, 200, true, 200 + 100, 50_000 * 512 * 13 / 10, 64},
-		"a crowd that asks the index again": {50, 1000, 16, 16, true, 16 + 32, 50_000 * 512 * 12 / 10, 16},
+		"a dense crowd": {500, 100, 200, 200, true, 200 + 100, 50_000 * 512 * 13 / 10, 64},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -219,6 +218,29 @@ func TestWhatReadersCostKafka(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An answer of the index has only some of a dense key's candidates. Readers that share a pass must stay on it when they
+// ask for more, although each is then at first the only one to know of later candidates.
+func TestADenseCrowdStaysOnItsPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, topic := newIndexedRoom(t, 50, 1000)
+		var readers sync.WaitGroup
+		for key := range bridge.Offset(16) {
+			readers.Go(func() {
+				err := topic.resume(t.Context(), r, 3*key, 0, func(reader *LogReader) time.Duration {
+					if reader.isSparse() && reader.offset > topic.records/4 {
+						t.Errorf("key %d has left the pass at offset %d", 3*key, reader.offset)
+					}
+					return 0
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		readers.Wait()
+	})
 }
 
 // A subject's fetches go on while any of its readers is there, and end with the last one.
@@ -285,15 +307,18 @@ func TestRecordsWithoutASchemaAreNotShared(t *testing.T) {
 // In a new epoch offsets may mean other records, so no reader gets what was fetched in the old one.
 func TestOwnFetchesEndWithTheirEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, topic := newIndexedRoom(t, 5000, 1)
-		time.AfterFunc(time.Millisecond, func() { r.log.Reset(bridge.Position{Epoch: 3}) })
-		if err := topic.resume(t.Context(), r, 0, 0, nil); !errors.Is(err, errNewEpoch) {
-			t.Errorf("got %v", err)
+		r, topic := newIndexedRoom(t, 5000, 2)
+		time.AfterFunc(3*time.Millisecond, func() { r.log.Reset(bridge.Position{Epoch: 3}) }) // The second fetch is under way.
+		got := 0
+		err := topic.resume(t.Context(), r, 0, 0, func(*LogReader) time.Duration {
+			got++
+			return 0
+		})
+		if !errors.Is(err, errNewEpoch) || got != 1 {
+			t.Errorf("got %d records: %v", got, err)
 		}
-		for range 2 {
-			if err := topic.resume(t.Context(), r, 0, 0, nil); err != nil || topic.fetches.Load() != 2 {
-				t.Errorf("%d fetches: %v", topic.fetches.Load(), err)
-			}
+		if err := topic.resume(t.Context(), r, 0, 0, nil); err != nil || topic.fetches.Load() != 4 {
+			t.Errorf("%d fetches: %v", topic.fetches.Load(), err)
 		}
 	})
 }
