@@ -11,7 +11,7 @@
  */
 export class Addresses {
   /** This is the address of the latest attempt. */
-  _last = '';
+  private _last = '';
 
   private _named: string[] = [];
   private _tried = new Set<string>();

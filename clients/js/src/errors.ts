@@ -14,7 +14,7 @@
  * | `other_user` | the token names another user than the one before, or than the owner of the `store` |
  * | `connections` | a subscription needs one more connection than `maxConnections` allows |
  * | `closed` | the client or the subscription was closed by the application |
- * | `storage` | the `storage` of a subscription or the client's `store` has failed |
+ * | `storage` | the `storage` of a subscription or the client's `store` has failed, or the store needs a `storeKey` |
  *
  * @example
  * if (error instanceof TidewireError && error.code === 'queue_full') await later();

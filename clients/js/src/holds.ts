@@ -4,7 +4,7 @@ import { Emitter } from './emitter.js';
 import { TidewireError } from './errors.js';
 import type { Hold } from './hold.js';
 import type { Starts, Wait } from './starts.js';
-import { isKnown, isSame, type Identity } from './user.js';
+import { isBlank, isSame, type Identity } from './user.js';
 import { field } from './value.js';
 
 /** One call of `hold`. */
@@ -110,7 +110,7 @@ export class Holds {
 
   /** There is no token, perhaps only for a moment. The holds wait until `user` has one again. */
   _suspend(user: Identity, why: TidewireError): void {
-    if (isKnown(user)) this._await(user);
+    if (!isBlank(user)) this._await(user);
     for (const key of [...this._keys.values()]) this._show(key, key._wire._full, why);
   }
 

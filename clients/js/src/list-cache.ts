@@ -65,7 +65,6 @@ export class ListCache {
    * the app. The list is then marked as unconfirmed until `_confirm` is called or it is saved.
    */
   _load(key: string): Promise<[StoredList, boolean] | undefined> {
-    if (!this._userStore._userCheck._isDone) return this._afterUserCheck(() => this._load(key));
     return this._enqueue(key, async (slot, usage) => {
       const list = slot._layers._storedList;
       if (!list) return undefined;
@@ -101,7 +100,6 @@ export class ListCache {
    * Only lists that are newer than `asOf` count.
    */
   async _findFallback(key: string, asOf: number): Promise<StoredList | undefined> {
-    if (!this._userStore._userCheck._isDone) return this._afterUserCheck(() => this._findFallback(key, asOf));
     const [subject, { filter, order }] = queryOf(key);
     const mayHaveRows = (other: string): boolean => covers(queryOf(other)[0], subject) && queryOf(other)[1].filter === filter;
     await this._idle(); // Open lists save their latest changes when the connection is lost, so we wait for those saves.
@@ -152,11 +150,6 @@ export class ListCache {
   /** Resolves when all jobs that are queued now have finished. */
   async _idle(): Promise<void> {
     await Promise.all([this._deleting, ...this._queues.values()]);
-  }
-
-  /** Waits outside the queues, because a job there holds a lock that other tabs need, and delays the client's close. */
-  private async _afterUserCheck<T>(read: () => Promise<T>): Promise<T | undefined> {
-    return (await this._userStore._userCheck._wait()) ? read() : undefined;
   }
 
   private async _write(key: string, slot: Slot, list: StoredList, usage: ListUsage, itemKeys: string[]): Promise<void> {

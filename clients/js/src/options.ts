@@ -81,8 +81,8 @@ export interface Options {
    */
   store?: Store;
   /**
-   * Whose part of the `store` to use, such as the user's id. A part belongs to the first user who logs in with it.
-   * Without it, nothing stored is shown before `token` has answered, and for a token that is no JWT, before a node has.
+   * The user's id. Each key has its own part of the `store`. It is required with `token` and `store`. Without it, the
+   * client stops using the store when a node names a user, as after a login by a cookie.
    */
   storeKey?: string;
   /**
@@ -116,18 +116,23 @@ export type Settings = Required<Omit<Options, 'token' | 'WebSocket' | 'store'>> 
 /** Recognizes React Native's AsyncStorage by its batch read: `multiGet` up to version 2, and `getMany` from version 3. */
 const isAsyncStorage = (store: Store | undefined): boolean => !!store && ('multiGet' in store || 'getMany' in store);
 
+/** @internal */
+export const NEEDS_STORE_KEY = "a store needs a storeKey when users log in: pass the user's id";
+
 /** Checks the options; throws a TypeError that says what would be right. @internal */
 export function settings(o: Options): Settings {
   if (!Array.isArray(o?.nodes) || !o.nodes.length) throw new TypeError('nodes: name at least one');
   for (const name of ['getItem', 'setItem', 'removeItem', 'getAllKeys'] as const) {
     if (o.store && !o.store[name]) throw new TypeError(`the store has no ${name}: pass indexedDBStore() or AsyncStorage`);
   }
+  if (o.store && o.token && (o.storeKey ?? '') === '') throw new TypeError(NEEDS_STORE_KEY);
   if (!/^(\/.+)?$/s.test(o.replies ?? '') || /\/\*?$/.test(o.replies ?? '')) throw new TypeError(`replies is ${o.replies}: pass a subject such as "/replies/anna"`);
   return {
     inOrder: false, hiddenMs: 60_000, maxPublishes: 1000, maxPublishBytes: 8 << 20, maxConnections: Infinity, connectTimeoutMs: 10_000,
-    backoffBaseMs: 250, backoffCapMs: 20_000, storeKey: '', replies: '', maxStoreBytes: isAsyncStorage(o.store) ? 4e6 : 50e6,
+    backoffBaseMs: 250, backoffCapMs: 20_000, replies: '', maxStoreBytes: isAsyncStorage(o.store) ? 4e6 : 50e6,
     ...Object.fromEntries(Object.entries(o).filter(([, v]) => v != null)),
     nodes: o.nodes.map(nodeURL),
+    storeKey: String(o.storeKey ?? ''),
   };
 }
 

@@ -41,8 +41,8 @@ const UNREADABLE_TIMEOUT_MS = 30_000;
  * @internal
  */
 export class OutboxStore {
-  /** It is set while stored entries wait for the `UserCheck`, and resolves when they have been scanned. */
-  _deferredScan: Promise<void> | undefined;
+  /** It is set while a scan runs that may find entries older than all others, so no publish is sent before its end. */
+  _urgentScan: Promise<void> | undefined;
   /** This is false if the last scan failed, in which case the store may hold entries that this client does not know. */
   _isRead = true;
 
@@ -210,19 +210,9 @@ export class OutboxStore {
     const refused = under('back/').filter((key) => !this._refusedKeys.has(key)).map((key) => `back/${key}`);
     await Promise.all(Array.from(this._pendingDeletes, (key) => this._discard(key)));
     const isEmpty = !waiting.length && !refused.length;
-    if (!isEmpty && !this._userStore._userCheck._isDone) return this._scanAfterUserCheck(sender);
     await this._readItems([...waiting, ...refused]);
     if (!isEmpty) await this._adoptEntries(sender, waiting, refused);
     for (const id of [...this._locks.keys()]) this._releaseLock(id);
-  }
-
-  /** Puts the rest of a scan off without waiting for it, because a new publish is stored only after a scan. */
-  private _scanAfterUserCheck(sender: EntrySender): void {
-    this._deferredScan ??= this._userStore._userCheck._wait().then(async (isDone) => {
-      if (isDone) await this._scan(sender);
-      this._deferredScan = undefined;
-      if (isDone) sender._resend();
-    });
   }
 
   /**

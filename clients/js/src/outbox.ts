@@ -357,6 +357,12 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._tickLater();
   }
 
+  /** Takes over entries that have been moved into the store, ahead of the publishes that wait. */
+  _scanFirst(): void {
+    const outboxStore = this._outboxStore;
+    if (outboxStore) outboxStore._urgentScan = this._scan().finally(() => (outboxStore._urgentScan = undefined));
+  }
+
   /** Writes the entries that are missing from the store, because a write failed or the store was wiped. */
   _repair(): Promise<void> {
     const repair = async (outboxStore: OutboxStore): Promise<void> => {
@@ -529,7 +535,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       if (this._queues.get(p._subject)?.[0] !== p || this._dependents._mustWait(p)) this._requeue(p);
       return p._connection === c && isIn(p, 'preparing') && (!this._isClosed || !!p._isLast);
     };
-    if (outboxStore._deferredScan) await outboxStore._deferredScan; // It may find older publishes.
+    if (outboxStore._urgentScan) await outboxStore._urgentScan;
     if (!isDue()) return true;
     // The last scan failed, so the store may hold older publishes.
     if (p._session && !outboxStore._isRead) return false;

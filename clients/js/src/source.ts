@@ -254,6 +254,11 @@ export class Source extends Emitter<{ snapshot: Snapshot; checked: void }> imple
     else if (this._rows._asOf || this._fallback || this._isFindingFallback) this._restart();
   }
 
+  /** Looks into the store again, unless the list has rows that may be newer. */
+  _reload(): void {
+    if (!this._rows._asOf) this._restart();
+  }
+
   /** Starts from nothing. */
   _restart(): void {
     this._empty();

@@ -4,7 +4,7 @@ import type { Options } from './options.js';
 import { followed, identityOf, isBlank, isSame, type Identity } from './user.js';
 
 const FRESH_MS = 60_000; // a token that was kept for longer may have expired
-// The store opens after this time without a first token, because without a network there may be none. See `UserCheck`.
+// The store opens after this time without a first token, because without a network there may be none.
 const FIRST_TOKEN_WAIT_MS = 300;
 const TIMEOUT_MS = 60_000; // A call that takes longer counts as failed.
 const RESTART_AFTER_MS = 5000; // A call this old gives way to a new one when the app or its network comes back.
@@ -53,9 +53,9 @@ export class Tokens {
 
   /**
    * `seen` is called when `_who` was set, and before the token is used. It gets the `previous` user if that seems to be
-   * another one. `settled` is called after that, and also when the token function has returned no token or has failed.
+   * another one.
    */
-  constructor(private _source: Options['token'], private _seen: (previous: Identity | undefined, isAnswer: boolean) => void, private _settled: (token?: string) => void) {}
+  constructor(private _source: Options['token'], private _seen: (previous: Identity | undefined, isAnswer: boolean) => void) {}
 
   /** Gets a token for the next `_take`, if there is one. Rejects if the token function does. */
   async _fetch(): Promise<void> {
@@ -147,7 +147,6 @@ export class Tokens {
       this._answered = number;
       this._last = token;
       if (token) this._see(token);
-      this._settled(token || undefined);
       this._latest = { _token: token || undefined, _askedAt: askedAt, _answeredAt: now() };
       const waiting = this._endRequest();
       if (waiting) waiting._resolve(this._latest);
@@ -156,7 +155,6 @@ export class Tokens {
     call().catch((error: unknown) => {
       if (number < this._calls) return;
       this._answered = number;
-      this._settled();
       this._endRequest()?._reject(error);
     });
   }

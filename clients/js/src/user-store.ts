@@ -1,10 +1,11 @@
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
+import { KeylessMove } from './keyless-move.js';
 import type { Store } from './store.js';
+import { Items } from './store-items.js';
 import { StoreWatchdog } from './store-watchdog.js';
 import { Tabs, type TabMessage } from './tabs.js';
 import type { Tokens } from './tokens.js';
-import type { UserCheck } from './user-check.js';
 import { isBlank, isSame, merged, type Identity } from './user.js';
 
 /** This release writes format 2. Format 1 had no owner, no layers and no refused publishes. @internal */
@@ -34,6 +35,8 @@ export interface UserStoreEvents {
   _failed(error: TidewireError): void;
   /** The owner was read from the store, so `_isLocked` may have changed. */
   _ownerRead(): void;
+  /** What was stored without a key has arrived in this part. */
+  _moved(): void;
   _loggedOut(): void;
   _onTabMessage(message: TabMessage): void;
 }
@@ -46,11 +49,11 @@ export interface UserStoreEvents {
  *    it is missing later, the store was wiped. What the client learns about the owner later goes into
  *    `session/ID/owner`, because rewriting the session item could hide a wipe that has just happened.
  * 2. The store is locked while the client's user is not the owner: no list or publish is read, written or deleted.
+ *    The part without a key is nobody's, so it is locked for good once there is any user or owner.
  * 3. Before a list or publish is written, the store must name the client's user as its owner, as far as that user is
  *    known.
  * 4. If the session item is gone and no tab has announced a logout, only a publish creates a new session. A list does
  *    not, because the user may have cleared the site's data on purpose.
- * 5. Until `_userCheck` is done, new publishes are written, but nothing that is read may reach the application.
  *
  * @internal
  */
@@ -59,6 +62,9 @@ export class UserStore {
   readonly _tabs: Tabs;
   _owner: Identity = {};
 
+  private _items: Items;
+  private _move: KeylessMove | undefined;
+  private _hasMetUser = false;
   private _session: Promise<string> | undefined;
   private _sessions: string[] = []; // These are all the sessions that this client has seen. It uses the last one.
   private _recreatedSession: string | undefined; // This client created this session after a wipe (rule 4).
@@ -70,25 +76,28 @@ export class UserStore {
   private _queuedReads = new Map<string, Promise<unknown>>();
   private _queues = new Map<string, Promise<unknown>>(); // This map holds the last unfinished call for each key.
 
-  constructor(private _store: Store, name: string, private _tokens: Tokens, readonly _userCheck: UserCheck, private _events: UserStoreEvents) {
-    this._prefix = `tidewire/${encodeURIComponent(name)}/`;
+  constructor(store: Store, private _storeKey: string, private _tokens: Tokens, private _events: UserStoreEvents) {
+    this._prefix = `tidewire/${encodeURIComponent(_storeKey)}/`;
+    this._items = new Items(store, this._prefix, this._watchdog);
+    if (_storeKey) this._move = new KeylessMove(this._items, _storeKey, FORMAT, _tokens, () => _events._moved());
     this._tabs = new Tabs(this._prefix, (message) => this._onTabMessage(message));
     this._firstUser = _tokens._who;
     this._earlierLogout = runningLogouts.get(this._prefix);
   }
 
   get _isLocked(): boolean {
-    return !isSame(this._owner, this._tokens._who);
+    if (this._storeKey) return !isSame(this._owner, this._tokens._who);
+    return (this._hasMetUser ||= !isBlank(this._owner) || !isBlank(this._tokens._who));
   }
 
   /** Returns this user's keys, sorted and without the prefix. */
   _keys(): Promise<string[]> {
-    return this._sharedRead('', () => this._list(''));
+    return this._sharedRead('', () => this._items._list());
   }
 
   _get(key: string): Promise<string | undefined> {
     return this._sharedRead(key, async () => {
-      const text = await this._read(key);
+      const text = await this._items._read(key);
       this._checkAccess();
       return text ?? undefined;
     });
@@ -109,7 +118,7 @@ export class UserStore {
   }
 
   _remove(key: string): Promise<unknown> {
-    return this._enqueue(key, () => this._delete(key));
+    return this._enqueue(key, () => this._items._delete(key));
   }
 
   /**
@@ -117,7 +126,7 @@ export class UserStore {
    * user's.
    */
   _removeForeign(key: string): Promise<unknown> {
-    return this._withTimeout(this._delete(key));
+    return this._withTimeout(this._items._delete(key));
   }
 
   /** Records the client's user as the owner, unless the store belongs to somebody else. */
@@ -165,7 +174,7 @@ export class UserStore {
     this._isLoggedOut = true;
     let logout: string[] = [];
     try {
-      logout = await this._list('session/');
+      logout = await this._items._list('session/');
       for (const session of logout) await this._readOwner(session);
       if (!isBlank(this._owner)) await this._tokens._awaitFirstToken(LOGOUT_TOKEN_WAIT_MS);
     } finally {
@@ -175,10 +184,11 @@ export class UserStore {
       this._tabs._leave();
     }
     if (this._isLocked) return;
-    const remove = (keys: string[]): Promise<unknown> => Promise.all(keys.map((key) => this._delete(key)));
-    await remove((await this._list('')).filter((key) => !logout.includes(key)));
+    await this._move?._discard();
+    const remove = (keys: string[]): Promise<unknown> => Promise.all(keys.map((key) => this._items._delete(key)));
+    await remove((await this._items._list()).filter((key) => !logout.includes(key)));
     await remove(logout);
-    await remove(await this._list('')); // Another tab may have written items in the meantime.
+    await remove(await this._items._list()); // Another tab may have written items in the meantime.
   }
 
   private _onTabMessage(message: TabMessage): void {
@@ -188,7 +198,7 @@ export class UserStore {
       // The logout names none of our sessions, so it concerns a different store with the same name. The exception is
       // that our store was wiped and a newer tab has created a new session, so we check whether ours still exists.
       const session = this._sessions.at(-1);
-      if (session) this._read(session).then((text) => text || this._onTabMessage({ logout: [session] }), this._report);
+      if (session) this._items._read(session).then((text) => text || this._onTabMessage({ logout: [session] }), this._report);
       return;
     }
     this._isLoggedOut = true;
@@ -196,7 +206,7 @@ export class UserStore {
     // This client may have mistaken the logout for a wipe and stored its publishes again, so it must delete them.
     const undo = async (): Promise<void> => {
       await this._close();
-      if (this._recreatedSession && (await this._read(this._recreatedSession))) await this._clear();
+      if (this._recreatedSession && (await this._items._read(this._recreatedSession))) await this._clear();
     };
     undo().catch(this._report);
   }
@@ -205,27 +215,9 @@ export class UserStore {
     if (this._isLoggedOut || this._isLocked) throw failure(ACCESS_DENIED);
   }
 
-  private _read(key: string): Promise<string | null | undefined> {
-    return this._watchdog._call(() => this._store.getItem(this._prefix + key), true);
-  }
-
-  private _write(key: string, text: string): Promise<unknown> {
-    return this._watchdog._call(() => this._store.setItem(this._prefix + key, text));
-  }
-
-  private _delete(key: string): Promise<unknown> {
-    return this._watchdog._call(() => this._store.removeItem(this._prefix + key));
-  }
-
-  private async _list(start: string): Promise<string[]> {
-    const all = await this._watchdog._call(() => this._store.getAllKeys(), true);
-    const prefix = this._prefix + start;
-    return all.filter((key) => key.startsWith(prefix)).map((key) => key.slice(this._prefix.length)).sort();
-  }
-
   /** Reads an item under `session/` and updates `_owner` from it. Returns its text, or undefined if it is missing. */
   private async _readOwner(session: string): Promise<string | undefined> {
-    const text = await this._read(session);
+    const text = await this._items._read(session);
     if (!text) return undefined;
     let stored: Identity & { format: number };
     try {
@@ -250,17 +242,18 @@ export class UserStore {
     await this._earlierLogout;
     this._checkAccess();
     this._tabs._join();
-    const found = await this._list('session/'); // Tabs that start at the same time may each create a session.
+    await this._move?._run();
+    const found = await this._items._list('session/'); // Tabs that start at the same time may each create a session.
     const session = found[0] ?? `session/${newID()}`;
     if (!found.length) {
+      this._checkAccess();
       if (this._sessions.length) this._recreatedSession = session;
-      await this._write(session, JSON.stringify({ format: FORMAT, ...this._owner }));
-      found.push(...(await this._list('session/')));
+      await this._items._write(session, JSON.stringify({ format: FORMAT, ...this._owner }));
+      found.push(...(await this._items._list('session/')));
     }
     this._sessions.push(...found, session);
     for (const one of found) await this._readOwner(one);
-    if (isBlank(this._owner)) this._userCheck._noOwner();
-    else await this._tokens._awaitFirstToken();
+    if (!isBlank(this._owner)) await this._tokens._awaitFirstToken();
     this._events._ownerRead();
     return session;
   }
@@ -277,7 +270,7 @@ export class UserStore {
     this._events._ownerRead();
     this._checkAccess();
     if (text) return [session, claim ?? text];
-    if (!isPublish && !(await this._list('session/')).length) throw failure(DELETED);
+    if (!isPublish && !(await this._items._list('session/')).length) throw failure(DELETED);
     if (this._session === opened) this._session = undefined;
     const next = await this._openSession();
     this._checkAccess();
@@ -286,17 +279,17 @@ export class UserStore {
 
   private async _ensureOwner(isPublish: boolean): Promise<string> {
     const [session, stored] = await this._verifySession(isPublish);
-    this._owner = merged(this._owner, this._tokens._who);
+    if (this._storeKey) this._owner = merged(this._owner, this._tokens._who);
     const text = JSON.stringify({ format: FORMAT, ...this._owner });
     if (text !== stored) await this._put(session, `${session}/owner`, text);
     return session;
   }
 
   private async _put(session: string, key: string, text: string): Promise<void> {
-    await this._write(key, text);
+    await this._items._write(key, text);
     // The item is in the store even if this read fails. A caller that took it for missing would not keep it up to date.
-    if (await this._read(session).catch(() => true)) return;
-    await this._delete(key); // A logout may have listed the keys before this write.
+    if (await this._items._read(session).catch(() => true)) return;
+    await this._items._delete(key); // A logout may have listed the keys before this write.
     throw failure(DELETED);
   }
 
@@ -320,6 +313,7 @@ export class UserStore {
     const run = async (): Promise<T> => {
       await this._openSession();
       this._checkAccess();
+      if (this._move) await this._move._run().then(() => this._checkAccess()); // A token or a node may just have shown the owner.
       return f();
     };
     // A failed call is retried once, which is enough for a database that only has to reopen its connection.

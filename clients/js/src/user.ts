@@ -15,7 +15,6 @@ export interface Identity {
   claims?: Claims;
 }
 
-const USUAL_ID = /^(user\.id|(.*[/:-])?(sub|uid|oid|user|user[_-]?id|nameid|nameidentifier))$/i;
 const PER_TOKEN = ['exp', 'iat', 'nbf', 'jti'];
 const MAX_DEPTH = 8;
 const CONFLICT = -1; // This digest equals that of no value.
@@ -27,22 +26,17 @@ function digest(text: string): number {
   return sum;
 }
 
-const claimsOf = (who: Identity): Claims => who.claims ?? (who.sub ? { sub: digest(who.sub) } : {});
+/** @internal */
+export const claimsOf = (who: Identity): Claims => who.claims ?? (who.sub ? { sub: digest(who.sub) } : {});
 
 /** Returns those of these claims that hold the name `user`. */
 const holding = (user: string, claims: Claims, names = Object.keys(claims)): string[] => names.filter((name) => claims[name] === digest(user));
 
-/** Returns the claims to keep for a user whom a node has named. They are several only if nothing says which one counts. */
-function keptClaims(who: Identity): string[] {
+/** Returns the claims to keep for a user whom a node has named. They are several only if nothing says which one counts. @internal */
+export function keptClaims(who: Identity): string[] {
   const all = who.user ? holding(who.user, claimsOf(who)) : [];
   const one = [who.claim, 'sub'].find((name) => name && all.includes(name));
   return one ? [one] : all;
-}
-
-/** Returns the claims that usually name a user. `id` counts only if there is no other, because it may name the token. */
-function usualClaims(who: Identity): string[] {
-  const usual = Object.keys(claimsOf(who)).filter((name) => USUAL_ID.test(name));
-  return usual.length || !who.claims?.id ? usual : ['id'];
 }
 
 /** Returns false if two users differ, or a token lacks what is kept of the user whom a node has named. @internal */
@@ -57,11 +51,9 @@ export function isSame(older: Identity, newer: Identity): boolean {
     return (isSameClaim ? undefined : agree([...keptBefore, ...keptAfter])) ?? older.user === newer.user;
   }
   if (keptBefore.length && newer.claims) return !!agree(keptBefore);
-  if (older.user && !older.claims && newer.claims) { // An earlier release has stored only the name.
-    const usual = !older.sub && /^\d+$/.test(older.user) ? usualClaims(newer) : []; // Any claim may hold an integer by chance.
-    if (!holding(older.user, after, usual.length ? usual : undefined).length) return false;
-  }
-  return agree(keptAfter) ?? agree(older.claim ? [older.claim] : []) ?? agree(usualClaims(older)) ?? true;
+  // An earlier release has stored only the name, which some claim must then hold.
+  if (older.user && !older.claims && newer.claims && !holding(older.user, after).length) return false;
+  return agree(keptAfter) ?? agree([older.claim ?? 'sub']) ?? true; // A node takes the name from `sub` by default.
 }
 
 /** Returns all that is known of one user. Only a token that a node has named replaces earlier claims. @internal */
@@ -79,11 +71,8 @@ export function followed(older: Identity, newer: Identity): Identity {
   return who;
 }
 
-/** Returns whether an identity names somebody. @internal */
-export const isKnown = (who: Identity): boolean => !!who.user || usualClaims(who).length > 0;
-
 /** Returns whether an identity has nothing by which to tell it from another. @internal */
-export const isBlank = (who: Identity): boolean => !isKnown(who) && !who.claims;
+export const isBlank = (who: Identity): boolean => !who.user && !who.sub && !who.claims;
 
 /** Reads a token if it is a JWT, and a node's answer to it. The token is not verified: it only keeps users apart. @internal */
 export function identityOf(token = '', answer: Record<string, any> = {}): Identity {

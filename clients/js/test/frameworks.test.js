@@ -16,7 +16,7 @@ import { tidewireCollectionOptions } from 'tidewire/tanstack-db';
 import { useSubscription } from '../examples/react/useSubscription.js';
 import { eventually } from './support/queue.js';
 import { stand } from './support/stand.js';
-import { jwt, memoryStore, table, visit } from './support/table.js';
+import { jwt, memoryStore, table, unkey, visit } from './support/table.js';
 
 const window = new Window();
 for (const name of ['window', 'document', 'navigator', 'Node', 'Element', 'HTMLElement', 'SVGElement', 'HTMLMediaElement', 'Text', 'Comment']) {
@@ -207,20 +207,21 @@ test('React drops the rows of the filter before when the user changes', async (t
   root.unmount();
 });
 
-test('React and TanStack DB show nothing of a store without a storeKey before the token has come', async (t) => {
+test('React and TanStack DB show nothing of a store without a key before the token has shown its owner', async (t) => {
   const store = memoryStore();
   const { node, client } = await table(t);
   node.put('/orders/1', { id: 1, state: 'open' });
-  const first = client({ store, token: jwt('anna') });
+  const first = client({ store, storeKey: 'old', token: jwt('anna') });
   await visit(first, '/orders/*');
-  const second = client({ store, token: jwt('anna') });
+  const second = client({ store, storeKey: 'old', token: jwt('anna') });
   second.pause();
   second.publish('/orders/2', { id: 2 }).catch(() => {});
   await second.close();
+  unkey(store.items);
   node.isDown = true;
   let answer;
   const token = new Promise((resolve) => (answer = resolve));
-  const k = client({ store, token: () => token });
+  const k = client({ store, storeKey: 'a@example.com', token: () => token });
   const Orders = () => `${text(useList(k, '/orders/*').rows)}${usePending(k).length}`;
   const page = document.createElement('div');
   const root = createRoot(page);

@@ -544,7 +544,7 @@ for (const [network, prepare, want] of [
     const w = world(t);
     setGlobal(t, 'navigator', { product: 'ReactNative' });
     const { calls, token } = manualTokens();
-    const k = w.client({ nodes: ['ws://a/ws', 'ws://b/ws'], inOrder: true, token, store: memoryStore() });
+    const k = w.client({ nodes: ['ws://a/ws', 'ws://b/ws'], inOrder: true, token, store: memoryStore(), storeKey: 'anna' });
     k.on('denied', () => assert.fail('the user is still logged in'));
     const handle = k.keepConnected();
     await w.pass(0);

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { providers, tokenWith } from './support/providers.js';
 import { eventually, once } from './support/stand.js';
-import { errorsOf, memoryStore, table, visit, watch, written } from './support/table.js';
+import { errorsOf, memoryStore, table, unkey, visit, watch, written } from './support/table.js';
 
 // Each release has written these items with Anna's first token: a list with one row, and a waiting publish.
 const stores = JSON.parse(readFileSync(new URL('support/stores-of-releases.json', import.meta.url), 'utf8'));
@@ -71,6 +71,21 @@ for (const [provider, { claim, first, later, other }] of Object.entries(provider
         await anna.logout();
         assert.equal(store.items.size, 0);
       });
+
+      test(`${provider}, ${nodes}: a store of ${release} without a key moves to its owner's, and to no other`, async (t) => {
+        const { node, client } = await cluster(t, claim, namesClaim);
+        const store = stores[release] ? memoryStore(new Map(Object.entries(stores[release][provider]))) : await storeOfThisRelease(client, tokenWith(first));
+        unkey(store.items);
+        const before = new Map(store.items);
+        const ben = client({ store, storeKey: 'his', token: tokenWith(other) });
+        await ben.publish('/chat/b', 2);
+        await ben.logout();
+        assert.deepEqual(store.items, before);
+
+        const hers = watch(client({ store, storeKey: 'hers', token: tokenWith(later) }).list('/t/*'));
+        await eventually('her note', () => hers.keys === 'anna,note');
+        assert.deepEqual(node.authors, [other[claim], first[claim]]);
+      });
     }
   }
 
@@ -78,11 +93,11 @@ for (const [provider, { claim, first, later, other }] of Object.entries(provider
     const { node, client } = await cluster(t, claim, true);
     node.isDown = true;
     const store = memoryStore();
-    const k = client({ store, token: tokenWith(first) });
+    const k = client({ store, storeKey: 'k', token: tokenWith(first) });
     k.publish('/t/note', 1).catch(() => {});
     await eventually('stored', () => k.pending[0]?.isStored);
     await k.close();
-    const next = client({ store, token: tokenWith(later) });
+    const next = client({ store, storeKey: 'k', token: tokenWith(later) });
     await eventually('her note', () => next.pending.length);
   });
 }

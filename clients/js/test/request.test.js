@@ -15,7 +15,7 @@ async function desk(t) {
   const { node, client } = await table(t);
   const store = memoryStore();
   const told = [];
-  const open = (options) => client({ store, replies: '/replies/anna', ...options });
+  const open = (options) => client({ store, storeKey: 'anna', replies: '/replies/anna', ...options });
   const listen = (k) => k.on('reply', ({ request, reply, error }) => told.push(`${request.mid} ${reply?.value ?? error.code}`));
   const ask = (k, mid, options) => outcome(k.request('/commands/7', { mid }, { mid, ...options }));
   const answer = (mid) => node.put(`/replies/anna/${mid}`, 'done');
@@ -323,7 +323,7 @@ test("Anna's reply waits for Anna, and her logout deletes the request", async (t
   const k = open({ token: () => jwt(user) });
   listen(k);
   await once(k, 'live');
-  await k.publish('/t/1', 1);
+  await assert.rejects(k.publish('/t/1', 1), { code: 'other_user' });
   assert.deepEqual([told, k.pending, node.subs.length], [[], [], watches]);
   user = 'anna';
   k.resume();

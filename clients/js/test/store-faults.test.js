@@ -151,9 +151,9 @@ test('a waiting publish is written, at whichever call its store is wiped', async
   const lost = [];
   for (let at = 1; at < 40; at++) {
     const items = new Map();
-    await offlineWith(client, memoryStore(items), [at]).close();
+    await offlineWith((options) => client({ ...options, storeKey: 'anna' }), memoryStore(items), [at]).close();
     let calls = 0;
-    const k = client({ store: memoryStore(items, async () => ++calls === at && items.clear()), token: 'anna' });
+    const k = client({ store: memoryStore(items, async () => ++calls === at && items.clear()), storeKey: 'anna', token: 'anna' });
     let wasShown = false;
     k.on('pending', () => (wasShown ||= k.pending[0]?.value === at));
     await k.publish('/t/a', 0).catch(() => lost.push(at));

@@ -167,18 +167,18 @@ test('refusals of stored publishes are reported, and a missing token keeps them'
   const { node, client } = await table(t);
   const store = memoryStore();
   node.auth = 'required';
-  const first = client({ store, token: () => null });
+  const first = client({ store, storeKey: 'anna', token: () => null });
   for (const n of [1, 2, 3]) first.publish('/t/a', n, { mid: `m${n}` }).catch(() => {});
   await once(first, 'paused');
   assert.equal(first.pending.length, 3);
   await first.close();
 
   node.refuse = ({ op }) => op === 'auth' && { code: 'unauthenticated' };
-  await once(client({ store, token: 'expired' }), 'denied');
+  await once(client({ store, storeKey: 'anna', token: 'expired' }), 'denied');
   assert.equal(keysOf(store, 'out').length, 3);
 
   node.refuse = ({ data }) => data < 3 && { code: 'forbidden' };
-  const k = client({ store, token: 'good' });
+  const k = client({ store, storeKey: 'anna', token: 'good' });
   const errors = [];
   k.on('error', ({ mid, code }) => errors.push(`${mid} ${code}`));
   await eventually('empty', () => !keysOf(store, 'out').length);

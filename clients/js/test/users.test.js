@@ -3,7 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually, once, stand } from './support/stand.js';
-import { errorsOf, jwt, keysOf, memoryStore, table, visit, watch } from './support/table.js';
+import { errorsOf, jwt, keysOf, memoryStore, table as anyTable, visit, watch } from './support/table.js';
+
+// These tests are about an app that gives all its users the same key, so that only the safeguard keeps them apart.
+async function table(t) {
+  const { node, client } = await anyTable(t);
+  return { node, client: (options) => client({ storeKey: 'k', ...options }) };
+}
 
 // annasStore has a list and a waiting publish.
 async function annasStore(node, client, options) {
@@ -53,16 +59,6 @@ test("Ben neither sees Anna's store without a network, nor deletes it by a logou
   await k.logout();
   await client({ store, token: jwt('ben') }).logout();
   assert.deepEqual([w.seen.filter((s) => s.records.size), store.items], [[], before]);
-});
-
-test('without a storeKey the next user works without the store', async (t) => {
-  const { node, client } = await table(t);
-  const store = await annasStore(node, client, { token: jwt('anna') });
-  const before = new Map(store.items);
-  const k = client({ store, token: jwt('ben') });
-  await Promise.all([k.publish('/t/b', 2), k.publish('/t/b', 3)]);
-  await visit(k);
-  assert.deepEqual([node.pubs.map((op) => op.data), node.authors, store.items], [[2, 3], ['ben', 'ben'], before]);
 });
 
 test("Anna's publish does not go without her name", async (t) => {
@@ -128,8 +124,9 @@ for (const owner of ['nobody', 'ben']) {
     next = 'ben';
     k.resume();
     const { code, value } = await ended;
-    await k.publish('/t/a', 2);
-    assert.deepEqual([node.pubs.map((op) => op.data), code, value], [[2], 'other_user', 1]);
+    const his = await k.publish('/t/a', 2).then(() => 'acked', (error) => error.code);
+    assert.deepEqual([node.pubs.map((op) => op.data), his], owner === 'ben' ? [[2], 'acked'] : [[], 'other_user']);
+    assert.deepEqual([code, value], ['other_user', 1]);
   });
 }
 
@@ -143,8 +140,8 @@ test('a store goes to its first user, even if it has failed to note that', async
   next = 'ben';
   node.cut();
   await once(k, 'live');
-  await k.publish('/t/note', 2);
-  assert.deepEqual(node.pubs.map((op) => op.data), [2]);
+  await assert.rejects(k.publish('/t/note', 2), { code: 'other_user' });
+  assert.deepEqual(node.pubs, []);
 });
 
 test("with a broken store Anna's publish does not go without her name either", async (t) => {
@@ -250,21 +247,19 @@ test("what was published before the node has named Ben leaves Anna's store, unle
 
 const tokenWith = (claims) => `head.${Buffer.from(JSON.stringify(claims)).toString('base64url')}.signature`;
 
-for (const [name, owner] of [['an earlier release', '{"format":2,"user":"1"}'], ['a node that names nobody', undefined]]) {
-  test(`without a network, user_id keeps two users apart after ${name}`, async (t) => {
-    const { node, client } = await table(t);
-    const store = await annasStore(node, client, { token: tokenWith({ user_id: 1, jti: 'a' }) });
-    if (owner) for (const key of keysOf(store, 'session')) store.items.set(key, owner);
-    node.isDown = true;
-    const ben = client({ store, token: async () => tokenWith({ user_id: 2, org_id: 1 }) });
-    const his = watch(ben.list('/t/*'));
-    assert.equal((await once(ben, 'error')).code, 'other_user');
-    const anna = client({ store, token: tokenWith({ user_id: 1, jti: 'b' }) });
-    const hers = watch(anna.list('/t/*'));
-    await eventually('her list and her note', () => hers.keys === 'anna' && anna.pending.length);
-    assert.deepEqual([his.seen.filter((s) => s.records.size), ben.pending], [[], []]);
-  });
-}
+test('without a network, an owner of whom an earlier release has stored only the name needs a token with that name', async (t) => {
+  const { node, client } = await table(t);
+  const store = await annasStore(node, client, { token: tokenWith({ user_id: 1, jti: 'a' }) });
+  for (const key of keysOf(store, 'session')) store.items.set(key, '{"format":2,"user":"1"}');
+  node.isDown = true;
+  const ben = client({ store, token: async () => tokenWith({ user_id: 2 }) });
+  const his = watch(ben.list('/t/*'));
+  assert.equal((await once(ben, 'error')).code, 'other_user');
+  const anna = client({ store, token: tokenWith({ user_id: 1, jti: 'b' }) });
+  const hers = watch(anna.list('/t/*'));
+  await eventually('her list and her note', () => hers.keys === 'anna' && anna.pending.length);
+  assert.deepEqual([his.seen.filter((s) => s.records.size), ben.pending], [[], []]);
+});
 
 test('a publish from before the first connection is not sent for the next user, whatever the claim', async (t) => {
   let badge = 1;
@@ -297,8 +292,8 @@ test('a token whose second part is a timestamp is no JWT, and stays with its use
   await Promise.all([acked, answer()]);
 });
 
-test("a publish from before the first connection is not sent with a guest's token, whatever the usual claim", async (t) => {
-  let claims = { user_id: 1 };
+test("a publish from before the first connection is not sent with a guest's token", async (t) => {
+  let claims = { sub: 1 };
   const { k, accept } = await stand(t, { token: () => tokenWith(claims) });
   const refused = assert.rejects(k.publish('/t/a', 1), { code: 'unauthenticated' });
   const first = await accept();
@@ -338,7 +333,7 @@ test("a logout waits for a slow token function before it deletes what may be ano
   assert.equal(store.items.size, 0);
 });
 
-for (const [name, options] of [['without a store', () => ({})], ['with a shared store', () => ({ store: memoryStore() })], ['with a storeKey', () => ({ store: memoryStore(), storeKey: 'k' })]]) {
+for (const [name, options] of [['without a store', () => ({})], ['with a storeKey', () => ({ store: memoryStore(), storeKey: 'k' })]]) {
   for (const last of ['anna', 'ben']) {
     test(`${name}, what Anna and Ben do offline waits until a node names ${last}`, async (t) => {
       const { node, client } = await table(t);
@@ -372,7 +367,7 @@ for (const [name, options] of [['without a store', () => ({})], ['with a shared 
       assert.deepEqual([k.pending.map((p) => p.value), results, holds.anna.error, holds.ben.error], [[last], {}, undefined, undefined]);
       node.isDown = false;
       await eventually('the results', () => results.anna && results.ben && holds[last].subject);
-      const hisEnd = o.storeKey ? 'other_user' : 'acked';
+      const hisEnd = o.store ? 'other_user' : 'acked';
       assert.deepEqual(results, last === 'anna' ? { anna: 'acked', ben: 'other_user' } : { anna: o.store ? 'uncertain' : 'other_user', ben: hisEnd });
       assert.equal(holds[last === 'anna' ? 'ben' : 'anna'].error.code, 'other_user');
       assert.deepEqual(node.pubs.map((op) => op.text), node.authors);
@@ -424,7 +419,7 @@ test("the claim that a store has noted shows it to its owner after Ben's token, 
   const options = { token: () => tokenWith({ email }) };
   const store = await annasStore(node, client, options);
   email = 'ben';
-  const { k, accept } = await stand(t, { store, ...options });
+  const { k, accept } = await stand(t, { store, storeKey: 'k', ...options });
   await once(k, 'error');
   await putOff(accept, () => {
     k.publish('/t/ben', 2).catch(() => {});

@@ -1,4 +1,5 @@
 // Runs one scenario (clients/README.md) against this client.
+import assert from 'node:assert/strict';
 import WebSocket from 'ws';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -6,7 +7,7 @@ import { Tidewire } from '../../dist/index.js';
 import { fill, match } from './match.js';
 import { eventually, Queue } from './queue.js';
 import { Node } from './server.js';
-import { memoryStore } from './table.js';
+import { memoryStore, unkey } from './table.js';
 
 const SLACK_MS = 10_000; // Scenarios skip hours, of which a client takes a thousandth for clock drift.
 
@@ -31,6 +32,12 @@ async function read({ subscription, told: queue }) {
   for await (const m of subscription) queue.push(told.message(m));
 }
 
+async function answerWith(token) {
+  if (token === 'throw') throw new Error('the token function fails');
+  if (token === 'hang') return new Promise(() => {});
+  return token.startsWith('slow:') ? sleep(1000, token.slice('slow:'.length)) : token;
+}
+
 class Run {
   vars = {};
   nodes = new Map();
@@ -53,6 +60,7 @@ class Run {
       if (!this.nodes.has(name)) this.nodes.set(name, new Node(name));
     }
     this.names = [...this.nodes.keys()].sort();
+    if (this.lines.some((line) => line.includes('"n9"'))) this.nodes.set('n9', new Node('n9'));
     for (const n of this.nodes.values()) await n.start();
     try {
       for (let i = 0; i < this.lines.length; i++) {
@@ -82,6 +90,9 @@ class Run {
   async line(line, also) {
     const [who, what, ...words] = line.split(' ');
     const rest = words.join(' ');
+    if (who === 'client' && what === 'refused') return assert.throws(() => this.make(JSON.parse(rest)), { name: 'TypeError', message: /storeKey/ });
+    if (who === 'unkey') return unkey(this.stores.get(what).items);
+    if (who === 'outbox') return this.until(line.slice(7), () => ({ pending: this.client.pending.map((p) => p.mid) }));
     if (who === 'client') return what === 'denied' ? this.expect(this.clientTold, 'client', what, rest) : this.make(JSON.parse(line.slice(7)));
     if (who === 'app') return this.app(what, words);
     if (who === 'requests') return this.until(line.slice(9), () => ({ queued: this.mids('queued'), sent: this.mids('sent') }));
@@ -130,20 +141,21 @@ class Run {
     const tokens = [...(o.tokens ?? [])];
     this.client = new Tidewire({
       nodes: (o.nodes ?? this.names).map((n) => this.nodes.get(n).url), inOrder: true, WebSocket, backoffBaseMs: 1, backoffCapMs: 20,
-      token: o.tokens ? async () => (tokens.length > 1 ? tokens.shift() : tokens[0]) : o.token,
-      replies: o.replies, store: this.stores.get(o.store), storeKey: o.store,
+      token: o.tokens ? () => answerWith(tokens.length > 1 ? tokens.shift() : tokens[0]) : o.token,
+      replies: o.replies, store: this.stores.get(o.store), storeKey: o.key ?? o.store,
     });
     const warnings = new Queue();
     this.subs.set('warnings', { told: warnings });
     this.client.on('warning', (text) => warnings.push(['next', { text }]));
     this.client.on('denied', (e) => this.clientTold.push(['denied', { code: e.code }]));
-    if (o.store) this.client.on('error', ({ code }) => code === 'other_user' && this.clientTold.push(['denied', { code }]));
+    if (o.store) this.client.on('error', ({ code }) => ['other_user', 'storage'].includes(code) && this.clientTold.push(['denied', { code }]));
   }
 
   app(what, [name, subject, ...json]) {
     const o = JSON.parse(json.join(' ') || '{}');
     if (!this.client) this.make({});
     if (what === 'close') return this.client.close().then(() => this.subs.forEach((s) => s.told.push(['closed', {}])));
+    if (what === 'logout') return this.client.logout();
     if (what === 'begins' && name === 'pause') {
       const queue = new Queue();
       this.pubs.set(subject, queue);

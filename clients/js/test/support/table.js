@@ -249,6 +249,13 @@ export function memoryStore(items = new Map(), wait = async () => {}) {
   return store;
 }
 
+// unkey gives the items of a store the keys that they have without a storeKey.
+export function unkey(items) {
+  const all = [...items];
+  items.clear();
+  for (const [key, text] of all) items.set(key.replace(/^tidewire\/[^/]*/, 'tidewire/'), text);
+}
+
 // watch listens to a list, and keeps its snapshots.
 export function watch(list) {
   const seen = [];

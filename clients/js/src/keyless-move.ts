@@ -1,0 +1,148 @@
+import { newID } from './id.js';
+import type { Items } from './store-items.js';
+import { Tabs } from './tabs.js';
+import type { Tokens } from './tokens.js';
+import { claimsOf, isSame, keptClaims, merged, type Identity } from './user.js';
+
+const KEYLESS = 'tidewire//';
+// This item has the form of an owner, so that clients without a key stay out of a part that is half moved.
+const MARKER = 'session/moving';
+
+/** A part is what the store has under one prefix. */
+interface Part {
+  _keys: string[];
+  /** The owner is undefined if it is corrupt or of a newer format. */
+  _owner: Identity | undefined;
+}
+
+const isOwnerItem = (key: string): boolean => key.startsWith('session/');
+const isListItem = (key: string): boolean => /^(list|used|more)\//.test(key);
+const isNobody = (who: Identity): boolean => !who.user && !Object.keys(claimsOf(who)).length;
+const twice = <T>(call: () => Promise<T>): Promise<T> => call().catch(call);
+
+/** Returns whether a key, a token or a node shows that `who` is `owner`. Unlike `isSame`, it needs evidence. */
+function isProven(owner: Identity, who: Identity, storeKey: string): boolean {
+  if (!isSame(owner, who)) return false;
+  const id = owner.user ?? owner.sub;
+  if (id === storeKey || (who.user && (owner.user || who.user === id))) return true;
+  const [before, after] = [claimsOf(owner), claimsOf(who)];
+  // If no node has named a claim, any claim may be the user's, so all of them must be equal.
+  const names = [keptClaims(owner), keptClaims(who), owner.user ? [] : Object.keys(before)].find((some) => some.length);
+  return !!names?.every((name) => before[name] === after[name]);
+}
+
+/**
+ * Moves what was stored without a `storeKey` into the part of its owner's key.
+ *
+ * 1. The marker is written first and deleted last. While it exists, only its key continues the move, so a crash cannot
+ *    divide the items between two users.
+ * 2. Each item is deleted only after its copy exists, and before the next one is copied, so the move needs little room.
+ * 3. No item of the key's part is overwritten, because it is either the newer one or the copy from before a crash.
+ * 4. The client uses its part only after `_run` has resolved. Otherwise it could send a publish whose original is still
+ *    there, and a later move would bring that publish back.
+ *
+ * @internal
+ */
+export class KeylessMove {
+  private _from: Items;
+  private _isDue = (): boolean => true;
+  private _running: Promise<void> | undefined;
+
+  /** `moved` is called after a move, before `_run` resolves. */
+  constructor(private _to: Items, private _storeKey: string, private _format: number, private _tokens: Tokens, private _moved: () => void) {
+    this._from = _to._under(KEYLESS);
+  }
+
+  /** Moves the items if they are this key's. After the first call it reads the store only when that has become likely. */
+  async _run(): Promise<void> {
+    await this._running;
+    if (this._isDue()) await (this._running ??= this._ifOwned((from, to) => this._move(from, to)).finally(() => (this._running = undefined)));
+  }
+
+  /** Deletes the items for a logout, if they are this key's. Their owner goes last, so that nobody else gets a rest. */
+  _discard(): Promise<void> {
+    return this._ifOwned(async ({ _keys: keys }) => {
+      for (const key of keys.filter((one) => !isOwnerItem(one))) await this._from._delete(key);
+      await this._deleteOwner(keys);
+    });
+  }
+
+  private async _ifOwned(job: (from: Part, to: Part) => Promise<void>): Promise<void> {
+    const decide = async (): Promise<void> => {
+      const [from, to] = await Promise.all([this._readPart(this._from), this._readPart(this._to)]);
+      if (!isNobody(from._owner ?? {})) await this._tokens._awaitFirstToken();
+      const movesTo = await this._readMarker();
+      const isOwned = (): boolean => {
+        const who = this._tokens._who;
+        if (!from._owner || !to._owner) return false;
+        if (movesTo !== undefined) return movesTo === this._storeKey;
+        // A key that is already in use is not the first one. Its app may also have a client without a login.
+        if (isNobody(from._owner)) return !!from._keys.length && !to._keys.length;
+        return isSame(to._owner, who) && isSame(from._owner, merged(to._owner, who)) && isProven(from._owner, who, this._storeKey);
+      };
+      this._isDue = isOwned;
+      if (!isOwned()) return;
+      this._isDue = () => true; // A job that fails may have begun, so it must be completed.
+      await job(from, to);
+      this._isDue = () => false;
+    };
+    if ((await this._from._list()).length) await new Tabs(KEYLESS, () => {})._withLock(MARKER, decide);
+    else this._isDue = () => false;
+  }
+
+  private async _move({ _keys: keys, _owner: owner = {} }: Part, to: Part): Promise<void> {
+    const write = (items: Items, key: string, text: string): Promise<unknown> => twice(() => items._write(key, text)).catch(async () => {
+      // The store is probably full, and lists can be downloaded again.
+      for (const list of keys.filter(isListItem)) await this._from._delete(list);
+      if (!isListItem(key)) await items._write(key, text);
+    });
+    await write(this._from, MARKER, JSON.stringify({ format: this._format, user: this._storeKey }));
+    // Without Web Locks, a client with another key may have written the marker at the same time.
+    if ((await this._readMarker()) !== this._storeKey) return;
+    if (!isNobody(owner)) {
+      const session = to._keys.find(isOwnerItem);
+      const text = JSON.stringify({ format: this._format, ...merged(owner, to._owner ?? {}) });
+      await write(this._to, session ? `${session}/owner` : `session/${newID()}`, text);
+    }
+    const others = keys.filter((key) => !isOwnerItem(key) && !isListItem(key));
+    for (const key of [...others, ...keys.filter(isListItem)]) {
+      const text = await twice(() => this._from._read(key)).catch((error: unknown) => {
+        if (!isListItem(key)) throw error;
+      });
+      if (text && !(await this._to._read(key))) await write(this._to, key, text);
+      await this._from._delete(key);
+    }
+    await this._deleteOwner(keys);
+    this._moved();
+  }
+
+  private async _deleteOwner(keys: string[]): Promise<void> {
+    for (const key of [...keys.filter((one) => isOwnerItem(one) && one !== MARKER), MARKER]) await this._from._delete(key);
+  }
+
+  /** Returns the key to which a move has begun. */
+  private async _readMarker(): Promise<string | undefined> {
+    const text = await this._from._read(MARKER);
+    return text ? (this._parse(text)?.user ?? '') : undefined;
+  }
+
+  private async _readPart(items: Items): Promise<Part> {
+    const keys = await items._list();
+    let owner: Identity = {};
+    for (const key of keys.filter((one) => isOwnerItem(one) && one !== MARKER)) {
+      const stored = this._parse((await items._read(key)) ?? '{}');
+      if (!stored) return { _keys: keys, _owner: undefined };
+      owner = merged(isSame(owner, stored) ? owner : {}, stored);
+    }
+    return { _keys: keys, _owner: owner };
+  }
+
+  private _parse(text: string): Identity | undefined {
+    try {
+      const stored = JSON.parse(text) as Identity & { format: number };
+      return stored.format > this._format ? undefined : stored;
+    } catch {
+      return undefined;
+    }
+  }
+}
