@@ -14,19 +14,19 @@ type Hold struct {
 	changed chan struct{} // one slot
 
 	// Guarded by Client.mu.
-	value *Value
-	end   error
+	value   *Value
+	end     error
+	awaited identity // This is the hold's user, once a token has been missing.
 }
 
 // heldKey brings what the node has of a subject in line with its holds. Client.mu guards it.
 type heldKey struct {
 	c        *Client
 	subject  string
-	holds    []*Hold  // the value of the last one counts
-	err      error    // the last refusal
-	refusals int      // how many verdicts in a row
-	previous string   // full on an earlier connection, until a node has been told to replace it
-	awaited  identity // the user of the holds, once a token has been missing
+	holds    []*Hold // the value of the last one counts
+	err      error   // the last refusal
+	refusals int     // how many verdicts in a row
+	previous string  // full on an earlier connection, until a node has been told to replace it
 
 	// These end with the connection.
 	full   string      // the key's subject, while the node has it
@@ -56,9 +56,6 @@ func (c *Client) Hold(subject string, v Value) (*Hold, error) {
 		c.held[subject] = k
 	}
 	h := &Hold{key: k, changed: make(chan struct{}, 1), value: &v}
-	if len(k.holds) == 0 {
-		k.awaited = identity{}
-	}
 	k.holds = append(k.holds, h)
 	if k.full != "" || k.err != nil {
 		h.notify()
@@ -153,20 +150,42 @@ func (k *heldKey) end(why error) {
 // wait for their user's next one. They end with the token of somebody else. mu is held.
 func (c *Client) reviewHolds(l login) {
 	for _, k := range c.held {
-		user := cmp.Or(k.awaited, c.user)
+		k.review(l)
+	}
+}
+
+// review decides for each hold by itself, because one that was made while nobody was logged in is the next user's.
+func (k *heldKey) review(l login) {
+	var mustWait, hasEnded, isBack bool
+	for _, h := range slices.Clone(k.holds) {
+		user := cmp.Or(h.awaited, k.c.user)
 		switch {
 		case l.speaksFor(user):
 			// awaited stays, because a node may yet say that this token is somebody else's.
-			if k.awaited != (identity{}) && isUnauthenticated(k.err) {
-				k.stopRetry()
-				k.send()
-			}
+			isBack = isBack || h.awaited != (identity{})
 		case l.token == "":
-			k.awaited = user
-			k.show(k.full, errLoggedOut())
+			h.awaited = user
+			mustWait = true
 		default:
-			k.end(errUserChanged())
+			h.finish(errUserChanged())
+			k.remove(h)
+			hasEnded = true
 		}
+	}
+	switch {
+	case mustWait:
+		k.show(k.full, errLoggedOut())
+	case hasEnded && len(k.holds) == 0:
+		k.end(errUserChanged())
+	case hasEnded:
+		// The key of the earlier user is not the next one's to replace.
+		k.previous, k.refusals = "", 0
+		k.stopRetry()
+		k.show(k.full, nil)
+		k.send()
+	case isBack && isUnauthenticated(k.err):
+		k.stopRetry()
+		k.send()
 	}
 }
 
@@ -194,7 +213,7 @@ func (k *heldKey) send() {
 	if n == nil || k.retry != nil || value != nil && (k.stuck != "" || reflect.DeepEqual(value, k.sent)) {
 		return
 	}
-	if !n.login.speaksFor(k.awaited) {
+	if slices.ContainsFunc(k.holds, func(h *Hold) bool { return !n.login.speaksFor(h.awaited) }) {
 		k.sendLater(&answer{})
 		return
 	}

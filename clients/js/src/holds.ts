@@ -11,6 +11,8 @@ import { field } from './value.js';
 interface Holder {
   _value: string; // the field of the op
   _events: Emitter<{ change: void }>;
+  _awaited?: Identity; // This is its user, since the token has been missing or has seemed to be another user's.
+  _ended?: TidewireError; // It has left its key for this reason, because the key may go on for the next user's holds.
 }
 
 /** What a node knows of a key. It ends with the connection. */
@@ -32,7 +34,6 @@ interface Key {
   _refusals: number;
   _wait?: Wait; // It is set while a value is unsent, and has the deadline of the oldest such value.
   _previous?: string; // the full subject on an earlier connection, until a node has been told to replace it
-  _awaited?: Identity; // its user, since the token has been missing or has seemed to be another user's
 }
 
 function fieldOf(value: unknown): string {
@@ -58,7 +59,6 @@ export class Holds {
     // Wait for a microtask: frameworks close a hold and make the next one at once.
     const changed = (): void => queueMicrotask(() => this._send(key));
     const isOpen = (): boolean => key._holders.has(holder);
-    if (!key._holders.size) key._awaited = undefined;
     key._holders.add(holder);
     key._wait = this._starts._newWait(key._wait);
     changed();
@@ -67,7 +67,7 @@ export class Holds {
         return isOpen() ? key._wire._full : undefined;
       },
       get error() {
-        return isOpen() ? key._error : undefined;
+        return isOpen() ? key._error : holder._ended;
       },
       set: (value) => {
         const next = fieldOf(value);
@@ -79,6 +79,7 @@ export class Holds {
       },
       close: () => {
         key._holders.delete(holder);
+        holder._ended = undefined;
         changed();
       },
       onChange: (listener) => holder._events.on('change', listener),
@@ -116,22 +117,35 @@ export class Holds {
 
   /** The holds that exist now are sent only for `user`. */
   _await(user: Identity): void {
-    for (const key of this._keys.values()) key._awaited ??= user;
+    for (const key of this._keys.values()) for (const holder of key._holders) holder._awaited ??= user;
   }
 
   /** A node has accepted `user`. The holds that wait go on if they are this user's, and otherwise end with `why`. */
   _sawUser(user: Identity, why: TidewireError): void {
     for (const key of [...this._keys.values()]) {
-      if (!key._awaited) continue;
-      if (!isSame(key._awaited, user)) {
-        this._keys.delete(key._subject);
-        this._reset(key, why);
-      } else if (this._link._conn?._speaksFor(user)) {
+      const waiting = [...key._holders].filter((holder) => holder._awaited);
+      const others = waiting.filter((holder) => !isSame(holder._awaited as Identity, user));
+      if (others.length) this._endHolders(key, others, why);
+      else if (waiting.length && this._link._conn?._speaksFor(user)) {
         clearTimeout(key._wire._retry);
-        key._awaited = key._wire._retry = key._wire._refusedAt = undefined;
+        key._wire._retry = key._wire._refusedAt = undefined;
+        for (const holder of waiting) holder._awaited = undefined;
         this._send(key);
       }
     }
+  }
+
+  /** Ends the holds of an earlier user. The next user's holds of that subject start anew. */
+  private _endHolders(key: Key, holders: Holder[], why: TidewireError): void {
+    for (const holder of holders) {
+      key._holders.delete(holder);
+      holder._ended = why;
+    }
+    key._previous = undefined;
+    key._refusals = 0;
+    this._reset(key, undefined);
+    for (const holder of holders) holder._events._emit('change', undefined);
+    this._send(key);
   }
 
   /** Ends all holds. The connection on which they were made must end too. */
@@ -170,8 +184,9 @@ export class Holds {
     }
     if (!c || wire._retry || (value && (wire._isStuck || value === wire._sent))) return;
     if (this._starts._mustWait(key._wait, c)) return;
-    if (key._awaited && !c._speaksFor(key._awaited)) return this._sendLater(key, 0);
-    key._awaited = key._wait = undefined;
+    if ([...key._holders].some(({ _awaited: user }) => user && !c._speaksFor(user))) return this._sendLater(key, 0);
+    for (const holder of key._holders) holder._awaited = undefined;
+    key._wait = undefined;
     const op = { op: 'hold', id: this._link._nextID(), subject, previous: value && key._previous };
     wire._isAsking = true;
     wire._sent = value;

@@ -427,3 +427,20 @@ test("the claim that a store has noted shows it to its owner after Ben's token, 
   });
   await eventually('only her note', () => k.pending.map((p) => p.subject).join() === '/t/note');
 });
+
+test("the hold that an app makes for Ben when it hears of him does not end with Anna's hold of that subject", async (t) => {
+  const { node, client } = await table(t);
+  node.namesUsers = true;
+  let user = 'anna';
+  const k = client({ token: () => jwt(user) });
+  const hers = k.hold('/here/room', 1);
+  let his;
+  k.on('error', () => (his = k.hold('/here/room', 2)));
+  await eventually('held', () => hers.subject);
+  user = 'ben';
+  node.cut();
+  await eventually('his hold', () => his?.subject);
+  hers.set(3);
+  await k.publish('/t/a', 1);
+  assert.deepEqual([hers.subject, hers.error.code, his.error, [...node.held.values()]], [undefined, 'other_user', undefined, [2]]);
+});
