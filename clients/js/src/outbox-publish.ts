@@ -79,7 +79,7 @@ export interface Publish {
 export const isIn = (p: Publish, ...states: PublishState[]): boolean => states.includes(p._state);
 
 /** Orders publishes by age. Those that have no key yet are the newest. @internal */
-export const byKey = ({ _key: a = '~' }: Publish, { _key: b = '~' }: Publish): number => (a < b ? -1 : Number(a > b));
+export const byKey = ({ _key: a = '~' }: { _key?: string }, { _key: b = '~' }: { _key?: string }): number => (a < b ? -1 : Number(a > b));
 
 /** @internal */
 export const isExpired = (p: Publish): boolean => Date.now() > (p._entry.expires ?? Infinity);

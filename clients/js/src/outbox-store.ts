@@ -3,6 +3,7 @@ import { newID } from './id.js';
 import { CHUNK_LENGTH } from './layers.js';
 import type { ListCache } from './list-cache.js';
 import { pendingOf, type OutboxEntry } from './outbox-entry.js';
+import type { Pending } from './publish.js';
 import type { Identity } from './user.js';
 import type { UserStore } from './user-store.js';
 
@@ -12,6 +13,10 @@ export interface EntrySender {
   _waitsFor(subject: string, key: string): boolean;
   /** Returns whether a request of the sender names this message id in `after`. */
   _dependsOn(mid: string): boolean;
+  /** Returns whether the application is taking this publish back, for which the sender must have it. */
+  _isCancelling(mid: string): boolean;
+  /** `OutboxStore._others` has changed. */
+  _othersChanged(): void;
   /** Takes over a waiting or refused entry that is stored in this session. Entries of each kind arrive oldest first. */
   _adopt(key: string, entry: OutboxEntry, session: string): void;
   /** Sends what can be sent. It is called when this client has got the lock of another one. */
@@ -32,6 +37,8 @@ const UNREADABLE_TIMEOUT_MS = 30_000;
  * lock. It also does so when it has a later publish to the same subject, because the lock's holder may be frozen.
  * Without Web Locks, every client takes over all entries. In each case the message id prevents duplicates in Kafka.
  *
+ * A client announces each entry that it stores or deletes, so that the others list it and wait for its lock.
+ *
  * A client keeps the lock of another one only while it is connected. A client that is paused or offline still lists the
  * entries as pending, but leaves the lock to whichever tab can send them, and asks for it again once it has connected.
  *
@@ -45,6 +52,8 @@ export class OutboxStore {
   _urgentScan: Promise<void> | undefined;
   /** This is false if the last scan failed, in which case the store may hold entries that this client does not know. */
   _isRead = true;
+  /** Other open tabs send these publishes. They are in the order of their keys. */
+  _others = new Map<string, Pending>();
 
   private _id = newID();
   private _count = 0;
@@ -53,8 +62,10 @@ export class OutboxStore {
   private _refusedKeys = new Set<string>(); // This client knows the refused entries with these keys.
   private _requestKeys = new Set<string>(); // These entries are requests, so they may also have an item under `wait/`.
   private _pendingDeletes = new Set<string>(); // These entries have ended, but their items are still in the store.
-  // This map caches each scanned entry, its subject and its message id by item key. A corrupt item maps to undefined.
-  private _parsed = new Map<string, [OutboxEntry, string, string] | undefined>();
+  // Another tab has a result for each of these entries, which is an acknowledgement if the value is true.
+  private _results = new Map<string, boolean>();
+  // This map caches each scanned entry and its public view by item key. A corrupt item maps to undefined.
+  private _parsed = new Map<string, [OutboxEntry, Pending] | undefined>();
   // The store accepted these entries, but failed to read them back with this error.
   private _tooLong = new WeakMap<OutboxEntry, unknown>();
   private _failingSince: number | undefined; // Every scan since this time has failed to read some item.
@@ -64,6 +75,7 @@ export class OutboxStore {
   private _closed = new AbortController();
   private _lastScan = Promise.resolve();
   private _isScanDue = false;
+  private _isTakeoverDue = false; // The next scan may take over entries.
   private _isConnected = false;
   private _ownLock: Promise<unknown> | undefined;
 
@@ -76,14 +88,17 @@ export class OutboxStore {
 
   /**
    * Scans the store for the entries of other clients. A call joins the next scan if one is queued and has not started.
+   * With `onlyLists`, the entries are left to their tabs.
    */
-  _scan(sender: EntrySender): Promise<void> {
+  _scan(sender: EntrySender, onlyLists = false): Promise<void> {
+    this._isTakeoverDue ||= !onlyLists;
     if (this._isScanDue) return this._lastScan;
     this._isScanDue = true;
     return (this._lastScan = this._lastScan.then(async () => {
-      this._isScanDue = false;
+      const mayTakeOver = this._isTakeoverDue;
+      this._isScanDue = this._isTakeoverDue = false;
       try {
-        if (!this._closed.signal.aborted) await this._scanOnce(sender);
+        if (!this._closed.signal.aborted) await this._scanOnce(sender, mayTakeOver);
         this._isRead = true;
       } catch (error) {
         if (this._isRead) this._userStore._report(error);
@@ -129,7 +144,15 @@ export class OutboxStore {
       throw error;
     }
     if (entry.until) await this._userStore._remove(`out/${key}`).catch(this._userStore._report);
+    if (entry.until) this._announce(key);
     return session;
+  }
+
+  /** Begins to write a waiting entry in this task, because the page is being left. */
+  _writeNow(key: string, entry: OutboxEntry): void {
+    const text = JSON.stringify(entry);
+    // A longer text could be unreadable, and there is no time to check that.
+    if (text.length <= CHUNK_LENGTH) this._userStore._setNow(`out/${key}`, text, this._author);
   }
 
   /** Reads the current version of a waiting entry, which another tab may have changed. */
@@ -168,6 +191,7 @@ export class OutboxStore {
     this._ownKeys.delete(key);
     this._requestKeys.delete(key);
     this._releaseLock(clientOf(key));
+    this._announce(key);
   }
 
   /** Deletes a refused entry, and tells the other tabs. */
@@ -178,9 +202,28 @@ export class OutboxStore {
     this._userStore._tabs._broadcast({ key });
   }
 
-  /** Has the other tabs wait for the lock of this entry. Without Web Locks they would take it over at once. */
+  /** Has the other tabs list this entry, and wait for its lock. Without Web Locks a scan would take it over at once. */
   _announce(key: string): void {
     if (globalThis.navigator?.locks) this._askForScan(clientOf(key));
+    else this._userStore._tabs._broadcast({ isChanged: true });
+  }
+
+  /** Stops listing an entry for which another tab has a result. An acknowledgement does not end a request. */
+  _unlist(key: string, isAck: boolean, sender: EntrySender): void {
+    this._results.set(key, isAck);
+    const pending = this._others.get(key);
+    if (!pending || !this._hasEnded(key, pending)) return;
+    this._others.delete(key);
+    sender._othersChanged();
+  }
+
+  private _hasEnded(key: string, { state }: Pending): boolean {
+    return this._results.has(key) && !(state && this._results.get(key));
+  }
+
+  /** Tells the other tabs that this client is about to end. Without Web Locks, nothing else would. */
+  _handOver(): void {
+    if (this._ownKeys.size) this._askForScan(this._id);
   }
 
   /** Tabs of every release scan the store after an error, and no entry has a client's id as its key. */
@@ -191,15 +234,23 @@ export class OutboxStore {
   /** Releases all locks, so that other clients can take over the remaining entries. */
   _close(): void {
     this._closed.abort();
-    for (const release of this._locks.values()) release();
+    const releaseAll = (): void => {
+      for (const release of this._locks.values()) release();
+    };
+    // No other tab may send the entries that a logout is about to delete.
+    const logout = this._userStore._runningLogout;
+    if (logout) return void logout.then(releaseAll);
+    releaseAll();
+    this._handOver();
   }
 
-  private async _scanOnce(sender: EntrySender): Promise<void> {
+  private async _scanOnce(sender: EntrySender, mayTakeOver: boolean): Promise<void> {
     const itemKeys = new Set(await this._userStore._keys());
     const under = (start: string): string[] => [...itemKeys].filter((itemKey) => itemKey.startsWith(start)).map((itemKey) => itemKey.slice(start.length));
     for (const itemKey of this._parsed.keys()) if (!itemKeys.has(itemKey)) this._parsed.delete(itemKey);
     for (const key of under('wait/')) this._requestKeys.add(key);
     const open = [...new Set([...under('out/'), ...under('wait/')])].sort();
+    for (const key of this._results.keys()) if (!itemKeys.has(`out/${key}`) && !itemKeys.has(`wait/${key}`)) this._results.delete(key);
     for (const key of open) {
       this._time = Math.max(this._time, parseInt(key) + 1 || 0); // The clock may have been set back.
       if (itemKeys.has(`back/${key}`) && !this._ownKeys.has(key)) this._pendingDeletes.add(key);
@@ -211,8 +262,20 @@ export class OutboxStore {
     await Promise.all(Array.from(this._pendingDeletes, (key) => this._discard(key)));
     const isEmpty = !waiting.length && !refused.length;
     await this._readItems([...waiting, ...refused]);
-    if (!isEmpty) await this._adoptEntries(sender, waiting, refused);
+    if (!isEmpty && mayTakeOver) await this._adoptEntries(sender, waiting, refused);
+    this._listOthers(sender, waiting);
     for (const id of [...this._locks.keys()]) this._releaseLock(id);
+  }
+
+  private _listOthers(sender: EntrySender, waiting: string[]): void {
+    const before = [...this._others.values()];
+    this._others = new Map();
+    for (const itemKey of waiting) {
+      const [, pending] = this._parsed.get(itemKey) ?? [];
+      if (pending && !this._hasEnded(keyOf(itemKey), pending)) this._others.set(keyOf(itemKey), pending);
+    }
+    const isSame = before.length === this._others.size && [...this._others.values()].every((pending, i) => pending === before[i]);
+    if (!isSame) sender._othersChanged();
   }
 
   /**
@@ -226,8 +289,7 @@ export class OutboxStore {
       try {
         const entry = JSON.parse(text) as OutboxEntry;
         if (entry.tried && !Array.isArray(entry.tried)) throw new TypeError('no times');
-        const { subject, mid } = pendingOf(entry, true);
-        this._parsed.set(itemKey, [entry, subject, mid]);
+        this._parsed.set(itemKey, [entry, pendingOf(entry, true)]);
       } catch {
         this._parsed.set(itemKey, undefined);
         this._userStore._report(`${itemKey} is not a publish that this release can read, and stays there`);
@@ -247,14 +309,15 @@ export class OutboxStore {
       if (!this._locks.has(id) && !this._requestedLocks.has(id)) await this._lock(id, { ifAvailable: true });
     }
     const left = new Set(await this._userStore._keys()); // The store may have been wiped since the items were read.
+    const isLeft = (itemKey: string): boolean => left.has(itemKey) || left.has(`wait/${keyOf(itemKey)}`);
     for (const id of ids) this._awaitLock(id, sender);
     // We go from newest to oldest, because taking over an entry means taking over all earlier ones of its subject.
     const subjects = new Set<string>();
     const dependencies = new Set<string | undefined>();
     const taken = readable.reverse().filter((itemKey) => {
       const key = keyOf(itemKey);
-      const [{ until, after }, subject, mid] = this._parsed.get(itemKey) as [OutboxEntry, string, string];
-      const isNeeded = this._hasLock(key) || dependencies.has(mid) || sender._dependsOn(mid);
+      const [{ until, after }, { subject, mid }] = this._parsed.get(itemKey) as [OutboxEntry, Pending];
+      const isNeeded = this._hasLock(key) || dependencies.has(mid) || sender._dependsOn(mid) || sender._isCancelling(mid);
       if (until) return isNeeded;
       if (isNeeded || sender._waitsFor(subject, key)) subjects.add(subject);
       if (subjects.has(subject)) dependencies.add(after);
@@ -264,8 +327,9 @@ export class OutboxStore {
       for (const itemKey of itemKeys) {
         const key = keyOf(itemKey);
         const [entry] = this._parsed.get(itemKey) ?? [];
-        if (!entry || !(left.has(itemKey) || left.has(`wait/${key}`))) continue;
+        if (!entry || !isLeft(itemKey)) continue;
         this._parsed.delete(itemKey);
+        if (!entry.refusal) this._others.delete(key); // The sender lists it from now on.
         if (entry.reply) this._requestKeys.add(key);
         known.add(key);
         sender._adopt(key, entry, session);
@@ -273,6 +337,7 @@ export class OutboxStore {
     };
     adopt(taken.reverse(), this._ownKeys);
     adopt(refused, this._refusedKeys);
+    for (const itemKey of readable) if (!isLeft(itemKey)) this._parsed.delete(itemKey);
   }
 
   /** Waits in the background for the lock of another client, and then takes over its entries. */

@@ -31,6 +31,7 @@ export class OutboxWriter {
   async _store(p: Publish, after?: Promise<unknown>): Promise<boolean> {
     try {
       this._setSession(p, await this._outboxStore._write(p._key as string, p._entry, after));
+      this._outboxStore._announce(p._key as string);
     } catch (cause) {
       this._reportUnstored(p, cause);
     }

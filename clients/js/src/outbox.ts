@@ -24,6 +24,7 @@ export interface OutboxEvents {
   _changed(what: 'pending' | 'refused'): void;
   _failed(error: TidewireError): void;
   _isPaused(): boolean;
+  _isPageLeft(): boolean;
   _watch(subject: string, state: boolean): Subscription;
   /** Returns whether the application listens for the replies to requests without a caller. */
   _listens(): boolean;
@@ -50,7 +51,7 @@ const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a 
  *    id until it is acknowledged or refused. `_sendBehind` is the one exception.
  * 2. With a store, a publish and the time of each attempt are written there before the attempt is sent. If the write
  *    fails, the application gets an error, and the publish continues in memory only. A publish that cannot be removed
- *    from the store is not sent until its attempt can be recorded.
+ *    from the store is not sent until its attempt can be recorded. A page that is left does not wait for the store.
  * 3. The application learns of a refusal only once the stored entry can no longer be sent by a later client.
  * 4. Another tab may be sending the same entry, so each store job first reads the entry's current version.
  * 5. A request that may have been written does not end. It leaves its subject's queue and waits for the reply.
@@ -76,6 +77,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _ticks = 0;
   private _repairing: Promise<void> | undefined;
   private _isClosed = false;
+  private _cancelling = new Set<string>(); // A scan takes over the publishes with these message ids from other tabs.
   private _writer!: OutboxWriter; // It exists, and is used, only with a store.
 
   constructor(
@@ -93,7 +95,15 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   get _pending(): readonly Pending[] {
-    return (this._listed ??= this._inOrder().map(asPending));
+    if (this._listed) return this._listed;
+    const own = Array.from(this._all, (p) => ({ _key: p._key, _pending: asPending(p) }));
+    const others = this._others.map(([key, pending]) => ({ _key: key, _pending: pending }));
+    return (this._listed = [...own, ...others].sort(byKey).map(({ _pending: pending }) => pending));
+  }
+
+  /** Other open tabs send these publishes, which are given with their keys. */
+  private get _others(): [string, Pending][] {
+    return this._outboxStore && !this._isClosed ? [...this._outboxStore._others] : [];
   }
 
   /** These publishes wait for an acknowledgement. Requests that wait for a reply are not among them. */
@@ -152,17 +162,32 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       if (this._events._isPaused()) p._state = 'deferred';
       p._lastJob = this._track(this._storeNew(p, !!o.mid));
       this._add(p);
+      if (this._events._isPageLeft()) this._rush([p]);
     });
   }
 
   /** Cancels the publishes with this message id if none can have been written. Returns whether all were cancelled. */
   async _withdraw(mid: string): Promise<boolean> {
     const find = (): Publish[] => [...this._all].filter((p) => p.mid === mid);
-    if (!find().length && this._outboxStore) await this._scan();
+    if (this._outboxStore && (!find().length || this._others.some(([, other]) => other.mid === mid))) await this._takeOver(mid);
     const found = find();
     if (!found.length || found.some((p) => !!p._tried || isIn(p, 'ending'))) return false;
     // The newest goes first, because the end of a publish sends the next one of its subject.
     return (await Promise.all(found.reverse().map((p) => this._withdrawOne(p)))).every(Boolean);
+  }
+
+  private async _takeOver(mid: string): Promise<void> {
+    this._cancelling.add(mid);
+    await this._scan();
+    this._cancelling.delete(mid);
+  }
+
+  _isCancelling(mid: string): boolean {
+    return this._cancelling.has(mid);
+  }
+
+  _othersChanged(): void {
+    if (!this._isClosed) this._changed();
   }
 
   private async _withdrawOne(p: Publish): Promise<boolean> {
@@ -193,6 +218,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
    * id of a refused one is neither, so it survives the dismissal of that one.
    */
   async _giveUp(mid: string): Promise<void> {
+    if (this._others.some(([, other]) => other.mid === mid && other.state === 'sent')) await this._takeOver(mid);
     const requests = [...this._all].filter((p) => p.mid === mid && p._entry.reply && (p._entry.until || !p._resolve));
     for (const p of requests) this._abort(p, 'dismissed');
     await Promise.all(requests.map((p) => Promise.resolve(p._lastJob)));
@@ -232,6 +258,45 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       if (!this._outboxStore) this._sendBehind(p, later);
     }
     return isPreparing;
+  }
+
+  /** Stores and sends what it can in this task, because the page is being left. */
+  _leavePage(): void {
+    this._sendLast();
+    this._rush(this._inOrder());
+  }
+
+  /**
+   * Begins to write this client's publishes, and sends those that only wait for the store. Their usual store jobs still
+   * run if the page lives on.
+   */
+  private _rush(publishes: Publish[]): void {
+    const outboxStore = this._outboxStore;
+    if (!outboxStore) return;
+    for (const p of publishes) {
+      if (!p._resolve || !isIn(p, 'deferred', 'queued', 'preparing')) continue;
+      p._key ??= outboxStore._newKey();
+      const [tried, send] = (this._maySkipStore(p, outboxStore) && this._attempt(p, p._connection as Connection)) || [];
+      if (send) p._entry = { ...p._entry, sent: p._entry.once, tried };
+      if (send || (!p._session && !isIn(p, 'ending'))) outboxStore._writeNow(p._key, p._entry);
+      if (!send) continue;
+      send();
+      void this._enqueue(p, () => this._writer._storeOrRemove(p)); // An earlier write may yet replace the attempt.
+    }
+    outboxStore._handOver();
+  }
+
+  private _maySkipStore(p: Publish, outboxStore: OutboxStore): boolean {
+    if (!isIn(p, 'preparing') || this._queues.get(p._subject)?.[0] !== p || this._dependents._mustWait(p)) return false;
+    if (this._isAnonymous(p._connection as Connection, outboxStore)) return false;
+    // A stored publish is left to the next client if it may not be retried, or if older ones may be unknown.
+    if (p._session && (p._entry.once || !outboxStore._isRead || outboxStore._urgentScan)) return false;
+    return !this._others.some(([key, other]) => key < (p._key as string) && other.subject === p._subject && other.state !== 'sent');
+  }
+
+  /** Returns whether a connection would write the publishes of a user as nobody's. */
+  private _isAnonymous(c: Connection, outboxStore: OutboxStore): boolean {
+    return [outboxStore._userStore._owner, outboxStore._author].some((who) => c._hasLost(who));
   }
 
   /** Sends the rest of a queue without waiting for answers, since no store keeps it. The node keeps its order. */
@@ -338,7 +403,9 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
    * deleted, or they would later be sent in the owner's name.
    */
   async _close(code: string, message: string, isForeign = false): Promise<void> {
+    const hadOthers = this._others.length > 0;
     this._isClosed = true;
+    if (hadOthers) this._changed();
     clearTimeout(this._ticker);
     this._replies._close();
     if (this._outboxStore) {
@@ -351,8 +418,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   }
 
   /** Takes over the entries that other tabs or earlier page loads have stored. */
-  async _scan(): Promise<void> {
-    await this._outboxStore?._scan(this);
+  async _scan(onlyLists = false): Promise<void> {
+    await this._outboxStore?._scan(this, onlyLists);
     this._watchReplies();
     this._tickLater();
   }
@@ -388,12 +455,14 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return (this._repairing ??= repair(this._outboxStore).catch(() => {}).finally(() => (this._repairing = undefined)));
   }
 
-  _onTabMessage({ key, answer }: TabMessage): void {
+  _onTabMessage({ key, answer, isChanged }: TabMessage): void {
+    if (isChanged && !this._isClosed) void this._scan(true);
     if (!key) return;
     if (!answer) return this._refusals._drop(key);
     const p = [...this._all].find((one) => one._key === key);
     if (p && answer.op === 'replied' && p._resolve) this._awaitReply(p);
     else if (p) this._endAs(p, answer);
+    else this._outboxStore?._unlist(key, answer.op === 'acked', this);
     if (answer.op === 'error' && !this._isClosed) void this._scan();
   }
 
@@ -426,10 +495,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private async _storeNew(p: Publish, mayReplace: boolean): Promise<void> {
     if (this._outboxStore) {
       await this._scan();
-      p._key = this._outboxStore._newKey();
+      p._key ??= this._outboxStore._newKey();
       if (!(await this._writer._storeNew(p))) return;
-      // It may wait for long although there is a network, so no reconnect would make the other tabs find it.
-      if (p._entry.after) this._outboxStore._announce(p._key);
       const [oldest] = this._all;
       // The session has changed, so the store was wiped.
       if (oldest?._session && oldest._session !== p._session) void this._repair();
@@ -539,7 +606,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!isDue()) return true;
     // The last scan failed, so the store may hold older publishes.
     if (p._session && !outboxStore._isRead) return false;
-    if ([outboxStore._userStore._owner, outboxStore._author].some((who) => c._hasLost(who))) {
+    if (this._isAnonymous(c, outboxStore)) {
       this._awaitLogin(p, c, { op: 'error', code: 'unauthenticated', message: "the store's user is not logged in" });
       return true;
     }

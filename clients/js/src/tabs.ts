@@ -15,6 +15,8 @@ export interface TabMessage {
   key?: string;
   /** This is the result of that publish: `acked`, `error`, or `replied` for a request. An `error` also asks for a scan. */
   answer?: { op: string };
+  /** The stored publishes have changed, but their tab still sends them. Only tabs without Web Locks say this. */
+  isChanged?: boolean;
 }
 
 const inThisPage = new Set<Tabs>(); // React Native has no BroadcastChannel, but an app may have several clients.

@@ -65,6 +65,7 @@ export class UserStore {
   private _items: Items;
   private _move: KeylessMove | undefined;
   private _hasMetUser = false;
+  private _isOwnerRead = false;
   private _session: Promise<string> | undefined;
   private _sessions: string[] = []; // These are all the sessions that this client has seen. It uses the last one.
   private _recreatedSession: string | undefined; // This client created this session after a wipe (rule 4).
@@ -82,12 +83,17 @@ export class UserStore {
     if (_storeKey) this._move = new KeylessMove(this._items, _storeKey, FORMAT, _tokens, () => _events._moved());
     this._tabs = new Tabs(this._prefix, (message) => this._onTabMessage(message));
     this._firstUser = _tokens._who;
-    this._earlierLogout = runningLogouts.get(this._prefix);
+    this._earlierLogout = this._runningLogout;
   }
 
   get _isLocked(): boolean {
     if (this._storeKey) return !isSame(this._owner, this._tokens._who);
     return (this._hasMetUser ||= !isBlank(this._owner) || !isBlank(this._tokens._who));
+  }
+
+  /** This page is deleting the user's items until this promise resolves. */
+  get _runningLogout(): Promise<unknown> | undefined {
+    return runningLogouts.get(this._prefix);
   }
 
   /** Returns this user's keys, sorted and without the prefix. */
@@ -115,6 +121,15 @@ export class UserStore {
       await this._put(session, key, text);
       return session;
     });
+  }
+
+  /**
+   * Calls the store in this task, without the reads of `_set`, because a page that is left may get no further task. It
+   * does nothing unless an earlier call has shown that the store is the author's.
+   */
+  _setNow(key: string, text: string, author: Identity): void {
+    const isOpen = this._isOwnerRead && !this._isLoggedOut && !this._isLocked && isSame(author, this._owner);
+    if (isOpen) this._items._write(key, text).catch(() => {}); // If the page lives on, `_set` follows and reports.
   }
 
   _remove(key: string): Promise<unknown> {
@@ -254,6 +269,7 @@ export class UserStore {
     this._sessions.push(...found, session);
     for (const one of found) await this._readOwner(one);
     if (!isBlank(this._owner)) await this._tokens._awaitFirstToken();
+    this._isOwnerRead = true;
     this._events._ownerRead();
     return session;
   }

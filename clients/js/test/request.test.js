@@ -275,7 +275,7 @@ test('one of the other tabs is told when the tab that has asked is closed', asyn
   const others = [open(), open()];
   others.forEach(listen);
   await Promise.all(others.map((k) => k.publish('/t/1', 1)));
-  assert.deepEqual(others.map(states), ['', '']);
+  assert.deepEqual(others.map(states), ['a sent', 'a sent']);
   await first.close();
   answer('a');
   await eventually('deleted', () => !entries(store));

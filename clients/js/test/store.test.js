@@ -244,7 +244,7 @@ test("a tab sends another one's publishes only when that is gone", async (t) => 
   await eventually('stored', () => keysOf(store, 'out').length);
   const second = client({ store });
   await second.publish('/t/b', 2);
-  assert.deepEqual([written(node), second.pending], [[2], []]);
+  assert.deepEqual([written(node), second.pending.map((p) => p.value)], [[2], [1]]);
   endTabs();
   await eventually('taken over', () => !keysOf(store, 'out').length);
   assert.deepEqual(written(node), [2, 1]);
@@ -304,12 +304,14 @@ test('publishes that stay for a token count towards the limits', async (t) => {
 test('the first publish of each closed tab may have been written', async (t) => {
   useLocks(t);
   const { node, client } = await table(t);
-  const store = memoryStore();
   node.losesAnswers = true;
-  const tabs = [client({ store }), client({ store })];
+  // The tabs must not see each other's entries yet, or the later one would wait for the earlier.
+  const stores = [memoryStore(), memoryStore()];
+  const tabs = stores.map((store) => client({ store }));
   for (const [i, k] of tabs.entries()) for (const n of [1, 2]) k.publish('/t/a', n, { mid: `${'ab'[i]}${n}` }).catch(() => {});
   await eventually('both have sent one', () => node.pubs.length === 2);
   await Promise.all(tabs.map((k) => k.close()));
+  const store = memoryStore(new Map(stores.flatMap(({ items }) => [...items])));
   node.refuse = () => ({ code: 'forbidden' });
   const errors = [];
   client({ store }).on('error', ({ mid, code }) => errors.push(`${mid} ${code}`));

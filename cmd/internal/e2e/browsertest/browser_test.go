@@ -30,6 +30,7 @@ func TestBrowser(t *testing.T) {
 	})
 	t.Run("reload", func(t *testing.T) { d.run(t, "reload", nil) })
 	t.Run("unsent messages", func(t *testing.T) { d.run(t, "unsent", nil) })
+	t.Run("publishes of a page that is left", func(t *testing.T) { d.run(t, "leaving", nil) })
 	t.Run("all nodes crashed", func(t *testing.T) { d.run(t, "majority", nil) })
 	t.Run("offline", func(t *testing.T) { d.run(t, "offline", nil) })
 	t.Run("scrolling back", func(t *testing.T) {

@@ -124,6 +124,8 @@ export class World {
     const wakeIdle = this.#wasLoggedOut;
     this.#wasLoggedOut = false;
 
+    // The publishes of another open tab keep no page awake.
+    const mustSend = (app) => app.k.pending.some((pending) => ledger.noteOf(pending).app === app || ledger.noteOf(pending).app.tab.isDead);
     const isDue = (note) => note.app.tab.isDead || awake.includes(note.app);
     const problem = () => {
       for (const app of awake) if (wakeIdle && isIdle(app) && app.k.state === 'paused') app.resume();
@@ -138,7 +140,7 @@ export class World {
         if (note.isOpen) return `${note.mid} was pending and stored, but is not finished`;
         if (!note.isAnswered && !note.app.tab.isDead) return `the caller of ${note.mid} has no answer`;
       }
-      const restless = this.apps.find((app) => app.mustPauseByItself && !app.k.pending.length && !app.isOffline);
+      const restless = this.apps.find((app) => app.mustPauseByItself && !mustSend(app) && !app.isOffline);
       return restless && `${restless.tab.name} is hidden, but does not pause`;
     };
     await sim.until(problem, () => !problem());

@@ -20,7 +20,7 @@ const store = {
 };
 const stored = (part) => store.getAllKeys().filter((key) => key.includes(`/${part}/`)).length;
 // With the option WebSocket a client connects at once, as in a page, and sends what its store has.
-const open = (user, options) => new Tidewire({ nodes, WebSocket, token: tokens[user], replies: subject('replies', user), ...options });
+const open = (user, options) => new Tidewire({ nodes, WebSocket, token: tokens[user], storeKey: user, replies: subject('replies', user), ...options });
 const outcome = (request) => request.then((reply) => reply.value, (error) => error.code);
 const ask = (k, text, options) => outcome(k.request('/commands/7', text, options));
 const five = (name) => [1, 2, 3, 4, 5].map((n) => `${name} ${n}`);

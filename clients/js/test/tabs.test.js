@@ -1,0 +1,165 @@
+// Tabs that share a store know of each other's publishes, and a page that is left does not wait for its store.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { useLocks } from './support/locks.js';
+import { eventually, once } from './support/stand.js';
+import { jwt, keysOf, memoryStore, table, written } from './support/table.js';
+
+const valuesOf = (k) => k.pending.map((p) => p.value).join();
+
+async function tabs(t, store = memoryStore()) {
+  const { node, client } = await table(t);
+  node.clock = Date.now;
+  const open = async (options) => {
+    const k = client({ store, storeKey: 'anna', replies: '/replies/anna', ...options });
+    await once(k, 'live');
+    await k.dismiss('no such publish'); // This call waits until the store has been read.
+    return k;
+  };
+  return { node, store, open };
+}
+
+for (const hasLocks of [true, false]) {
+  const locks = hasLocks ? 'with locks' : 'without locks';
+
+  test(`${locks}, a tab lists the publishes of another, and sends them once that is closed`, async (t) => {
+    useLocks(t, hasLocks);
+    const { node, open } = await tabs(t);
+    const [idle, k] = [await open(), await open()];
+    let shown;
+    idle.on('pending', () => (shown = valuesOf(idle)));
+    await k.pause();
+    for (const n of [1, 2]) k.publish('/t/a', n).catch(() => {});
+    await eventually('listed', () => shown === '1,2');
+    await sleep(100);
+    assert.deepEqual([node.pubs, idle.pending.map((p) => p.isStored)], [[], [true, true]]);
+    await k.close();
+    await eventually('sent', () => shown === '');
+    assert.deepEqual(node.pubs.map((op) => op.data), [1, 2]);
+  });
+
+  test(`${locks}, a tab follows another one's request to its end, beside one that goes on`, async (t) => {
+    useLocks(t, hasLocks);
+    const { node, open } = await tabs(t);
+    const [idle, k] = [await open(), await open()];
+    const states = () => idle.pending.map((p) => `${p.mid} ${p.state}`).join();
+    k.request('/commands/1', 1, { mid: 'a' }).catch(() => {});
+    const replied = k.request('/commands/1', 2, { mid: 'b' });
+    await eventually('sent', () => states() === 'a sent,b sent');
+    node.put('/replies/anna/b', 'done');
+    await replied;
+    await eventually('one has ended', () => states() === 'a sent');
+    await idle.dismiss('a');
+    await eventually('given up', () => !states() && !k.pending.length);
+    assert.equal(node.pubs.length, 2);
+  });
+
+  test(`${locks}, a tab can withdraw what another one has published`, async (t) => {
+    useLocks(t, hasLocks);
+    const { node, open } = await tabs(t);
+    const [idle, k] = [await open(), await open()];
+    await k.pause();
+    const aborted = assert.rejects(k.publish('/t/a', 1, { mid: 'a' }), { code: 'aborted' });
+    await eventually('listed', () => idle.pending.length);
+    assert.equal(await idle.withdraw('a'), true);
+    await aborted;
+    assert.deepEqual([node.pubs, idle.pending], [[], []]);
+  });
+
+  test(`${locks}, no other tab sends what a slow logout deletes`, async (t) => {
+    useLocks(t, hasLocks);
+    const { node, store, open } = await tabs(t);
+    let delayMs = 0;
+    const [idle, k] = [await open(), await open({ store: memoryStore(store.items, () => sleep(delayMs)) })];
+    await k.pause();
+    k.publish('/t/a', 1).catch(() => {});
+    await eventually('listed', () => idle.pending.length);
+    delayMs = 30;
+    await k.logout();
+    assert.deepEqual([node.pubs, idle.pending, store.items.size], [[], [], 0]);
+  });
+}
+
+// page makes this process a page, whose store answers no call once the page is left. The calls that it has got by then
+// take effect, as those of IndexedDB do.
+async function page(t, options) {
+  const target = new EventTarget();
+  const globals = { document: Object.assign(new EventTarget(), { visibilityState: 'visible' }) };
+  for (const name of ['addEventListener', 'removeEventListener']) globals[name] = target[name].bind(target);
+  useLocks(t);
+  const store = memoryStore();
+  let back;
+  const stalling = Object.fromEntries(['getItem', 'setItem', 'removeItem', 'getAllKeys'].map((name) => [name, async (...args) => {
+    const result = await store[name](...args);
+    await back?.promise;
+    return result;
+  }]));
+  t.after(() => back?.resolve());
+  const { node, open } = await tabs(t, store);
+  Object.assign(globalThis, globals);
+  t.after(() => Object.keys(globals).forEach((name) => delete globalThis[name]));
+  const k = await open({ store: stalling, ...options });
+  const leave = () => {
+    back = Promise.withResolvers();
+    target.dispatchEvent(new Event('pagehide'));
+  };
+  const comeBack = () => {
+    back.resolve();
+    target.dispatchEvent(new Event('pageshow'));
+  };
+  return { node, store, open, k, leave, comeBack };
+}
+
+test('a page that is left sends the first publish of each subject, and the next page sends the others in order', async (t) => {
+  const { node, store, open, k, leave } = await page(t);
+  const publish = (subject, n) => void k.publish(subject, n).catch(() => {});
+  publish('/t/click', 1);
+  publish('/t/click', 2);
+  node.losesAnswers = true;
+  leave();
+  publish('/t/pagehide', 3);
+  publish('/t/pagehide', 4);
+  await eventually('written', () => written(node).join() === '1,3');
+  node.losesAnswers = false;
+  // Another key keeps the next page apart from the locks and messages of the first, which would have ended with it.
+  await open({ store: memoryStore(new Map(Array.from(store.items, ([key, text]) => [key.replace('/anna/', '/next/'), text]))), storeKey: 'next' });
+  await eventually('all are written', () => written(node).length === 4);
+  assert.deepEqual(node.pubs.slice(2).filter((op) => op.data % 2).map((op) => op.tried?.length), [2, 2]);
+});
+
+test('a page that comes back from the cache has written each publish once, and empties its store', async (t) => {
+  const { node, store, k, leave, comeBack } = await page(t);
+  const acked = [1, 2].map((n) => k.publish('/t/a', n));
+  leave();
+  await acked[0];
+  comeBack();
+  await acked[1];
+  await eventually('empty', () => !keysOf(store, 'out').length);
+  assert.deepEqual(node.pubs.map((op) => op.data), [1, 2]);
+});
+
+test("a page that is left does not overtake another tab's publish", async (t) => {
+  const { node, store, open, k, leave } = await page(t);
+  const other = await open();
+  await other.pause();
+  other.publish('/t/a', 1).catch(() => {});
+  await eventually('listed', () => k.pending.length);
+  leave();
+  for (const subject of ['/t/a', '/t/b']) k.publish(subject, 2).catch(() => {});
+  await eventually('sent and stored', () => node.pubs.length && keysOf(store, 'out').length === 3);
+  assert.deepEqual(node.pubs.filter((op) => op.data === 2).map((op) => op.subject), ['/t/b']);
+});
+
+test("a page that is left sends no publish of Anna's without her token", async (t) => {
+  let token = jwt('anna');
+  const { node, store, k, leave } = await page(t, { token: () => token });
+  token = null;
+  node.cut();
+  await once(k, 'live');
+  leave();
+  k.publish('/t/a', 1).catch(() => {});
+  await eventually('stored', () => keysOf(store, 'out').length);
+  await sleep(100);
+  assert.deepEqual(node.pubs, []);
+});
