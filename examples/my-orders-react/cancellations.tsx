@@ -34,16 +34,7 @@ function keepRefusal(item: string, { subject, value }: Message<{ refused?: strin
 }
 client?.on('reply', ({ request, reply }: Reply) => reply && keepRefusal(request.value.item, reply));
 
-// `k.pending` lacks the requests of other open tabs, which a logout deletes too. So each tab notes its own.
-let queued: string[] = [];
-client?.on('pending', () => {
-  const before = queued;
-  queued = client!.pending.filter(({ state }) => state === 'queued').map(({ mid }) => mid);
-  for (const mid of before) if (!queued.includes(mid)) save(`queued/${mid}`, null);
-  for (const mid of queued) if (!before.includes(mid)) save(`queued/${mid}`, 'yes');
-});
-
-export const hasUnsent = () => keys('queued/').length > 0 || !!client?.refused.length;
+export const hasUnsent = () => !!client?.pending.some(({ state }) => state === 'queued') || !!client?.refused.length;
 export const forgetCancellations = () => keys('').forEach((key) => localStorage.removeItem(PREFIX + key));
 
 /** Shows what was refused or has expired, also after a reload, until the user dismisses it. */

@@ -1,14 +1,17 @@
-import { useState, type FormEvent } from 'react';
+import { useState, useSyncExternalStore, type FormEvent } from 'react';
 import type { Tidewire } from 'tidewire';
 import { forgetCancellations, hasUnsent } from './cancellations';
-import { login } from './client';
+import { client, login } from './client';
 
 const post = (path: string, body?: string) => fetch(path, { method: 'POST', body, signal: AbortSignal.timeout(10_000) });
 
 // A login or logout in another tab ends this one.
 addEventListener('storage', ({ key }) => key === 'login' && location.reload());
 
+const onPending = (changed: () => void) => client?.on('pending', changed) ?? (() => {});
+
 export function LogIn() {
+  const isWaiting = useSyncExternalStore(onPending, hasUnsent);
   const [problem, setProblem] = useState('');
   const logIn = async (event: FormEvent<HTMLFormElement>) => {
     event.preventDefault();
@@ -23,7 +26,7 @@ export function LogIn() {
   };
   return (
     <form onSubmit={logIn}>
-      {login && <p>Your session has ended. {hasUnsent() && `Log in as ${login.user} to send your cancellations.`}</p>}
+      {login && <p>Your session has ended. {isWaiting && `Log in as ${login.user} to send your cancellations.`}</p>}
       <input name="user" aria-label="Name" placeholder="anna" defaultValue={login?.user} required /> <button>Log in</button>
       <p role="alert">{problem}</p>
     </form>

@@ -5,7 +5,7 @@ import { k } from './client';
 import { dropDraft } from './form';
 import { show, showFailure } from './notices';
 import { isRequest, textOf, type Answer, type Command } from './rows';
-import { save, saved } from './saved';
+import { saved } from './saved';
 
 /**
  * Sends a request about a ticket, a new ticket of a team, or the members. It waits for the network, also over a reload,
@@ -27,19 +27,10 @@ export function send(to: string, command: Command, { mid = crypto.randomUUID(), 
 // A request from before a reload has no promise any more.
 k.on('reply', ({ request, reply }: Reply<Answer>) => reply && show(reply.value, request.mid, textOf(request.value as Command)));
 
-// `k.pending` lacks the requests of other open tabs, which a logout deletes too. So each tab notes its own.
-let queued: string[] = [];
-k.on('pending', () => {
-  const before = queued;
-  queued = k.pending.filter(({ state }) => state === 'queued').map(({ mid }) => mid);
-  for (const mid of before) if (!queued.includes(mid)) save(`queued/${mid}`, undefined);
-  for (const mid of queued) if (!before.includes(mid)) save(`queued/${mid}`, true);
-});
-
 /** Returns whether a logout would delete a request or a text that the backend has not got or has refused. */
 export function hasUnsent(): boolean {
   const hasRefusedText = saved<{ text?: string }>('notice/').some(([, notice]) => notice.text);
-  return saved('queued/').length > 0 || saved('draft/').length > 0 || k.refused.some(isRequest) || hasRefusedText;
+  return k.pending.some(({ state }) => state === 'queued') || saved('draft/').length > 0 || k.refused.some(isRequest) || hasRefusedText;
 }
 
 /** Returns the requests about a ticket or the members that have no answer yet. */
