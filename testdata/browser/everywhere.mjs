@@ -165,7 +165,7 @@ async function myOrders(it, { goto, run, shot }, page) {
   await says('offline');
   await run(() => frames[0].document.querySelector('li button').click());
   await until('the cancellation in the second tab', () => run(() => frames[0].document.body.textContent.includes('cancellation queued')));
-  await until('this tab to hear of it', () => run(() => Object.keys(localStorage).some((key) => key.includes('/queued/'))));
+  await until('this tab to hear of it', () => run(() => document.body.textContent.includes('cancellation queued')));
   await run(() => void (window.confirm = (question) => !(window.question = question)));
   await click('#logout');
   await until('the question', () => run(() => window.question));

@@ -26,6 +26,8 @@ export async function run(it) {
   await page.evaluate(async () => {
     const save = (when, n) => void globalThis.tidewire.publish(`/chat/draft/${when}`, `${when} ${n}`).catch(() => {});
     await globalThis.tidewire.dismiss('no such publish'); // This call waits until the store has been read.
+    // The demo's page would ask before it is left with a publish that is not stored yet.
+    addEventListener('beforeunload', (event) => event.stopImmediatePropagation(), { capture: true });
     addEventListener('pagehide', () => [1, 2].forEach((n) => save('pagehide', n)));
     setTimeout(() => {
       save('click', 1);

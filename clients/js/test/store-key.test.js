@@ -8,7 +8,7 @@ import WebSocket from 'ws';
 import { useLocks } from './support/locks.js';
 import { tokenWith } from './support/providers.js';
 import { eventually, once } from './support/stand.js';
-import { errorsOf, jwt, keysOf, memoryStore, table, visit, watch } from './support/table.js';
+import { errorsOf, jwt, keysOf, memoryStore, table, unkey, visit, watch } from './support/table.js';
 
 // Each store has a list, a refused publish, a request that was sent, two waiting publishes and a waiting request.
 const stores = JSON.parse(readFileSync(new URL('support/stores-of-0.11.0.json', import.meta.url), 'utf8'));
@@ -208,6 +208,21 @@ test("a late move keeps the key's own newer list, and sends the older publishes 
   node.isDown = false;
   await acked;
   assert.deepEqual([node.pubs.filter((op) => op.subject === '/t/note').map((op) => op.mid), [...texts]], [['first', 'second', 'third'], [false]]);
+});
+
+test('an open list takes its rows from a late move, and resumes from there', async (t) => {
+  const store = memoryStore();
+  const { node, open, client } = await device(t, store);
+  node.isDown = false;
+  node.put('/t/anna', 1);
+  await visit(client({ store, storeKey: 'old', token: jwt('anna') }));
+  unkey(store.items);
+  node.isDown = true;
+  const k = open({ storeKey: 'a@example.com', token: () => sleep(600, jwt('anna')) });
+  await eventually('her row', () => k.shows() === 'anna |  | ');
+  node.isDown = false;
+  await eventually('live', () => k.list('/t/*').get().isLive);
+  assert.ok(node.subs.at(-1).resume);
 });
 
 // behindProxy returns a WebSocket whose nodes name this user, as after a login by a cookie.
