@@ -348,7 +348,7 @@ async function logOut(it, anna, ticket) {
   });
   const savedItems = () => anna.page.evaluate(() => Object.keys(localStorage).filter((key) => key.includes('/anna/')).map((key) => key.split('/')[2]));
   const tab = await anna.openTab(it);
-  await tab.open(ticket);
+  for (const agent of [anna, tab]) await agent.open(ticket);
   await anna.goOffline();
   await anna.page.getByLabel('New ticket').fill('Only typed');
   await anna.press('Log out');
@@ -357,7 +357,7 @@ async function logOut(it, anna, ticket) {
 
   await tab.comment('Written in the other tab.');
   await eventually('the request waits', () => tab.texts('.state'), ['queued']);
-  await eventually('the first tab has heard of it', savedItems, ['queued']);
+  await eventually('the first tab has heard of it', () => anna.texts('.state'), ['queued']);
   await anna.press('Log out');
   await eventually('the question about a request', () => questions, 2);
   expect(await anna.hasStored('Written in the other tab.'), true, 'the request after a declined logout');

@@ -1,5 +1,5 @@
-// A page with a store publishes just before it is left. The first publish of each subject is sent at once, and the
-// next visit sends the others.
+// A page with a store publishes just before it is left. All is sent at once, and the next visit writes nothing
+// twice.
 
 /** @param {import('./lib.mjs').It} it */
 export async function run(it) {
@@ -10,6 +10,8 @@ export async function run(it) {
   // Each browser has a store of its own, so the reader cannot send what the page has left.
   const reader = await it.page(await it.browser());
   const page = await it.page(await it.browser());
+  // The demo's page would ask before it is left with a publish that is not stored yet.
+  await page.addInitScript(() => addEventListener('beforeunload', (event) => event.stopImmediatePropagation()));
   await open(reader);
   await reader.evaluate(() => new Promise((resolve) => {
     globalThis.drafts = [];
@@ -26,8 +28,6 @@ export async function run(it) {
   await page.evaluate(async () => {
     const save = (when, n) => void globalThis.tidewire.publish(`/chat/draft/${when}`, `${when} ${n}`).catch(() => {});
     await globalThis.tidewire.dismiss('no such publish'); // This call waits until the store has been read.
-    // The demo's page would ask before it is left with a publish that is not stored yet.
-    addEventListener('beforeunload', (event) => event.stopImmediatePropagation(), { capture: true });
     addEventListener('pagehide', () => [1, 2].forEach((n) => save('pagehide', n)));
     setTimeout(() => {
       save('click', 1);
@@ -35,11 +35,11 @@ export async function run(it) {
     });
   });
   await page.waitForURL('about:blank');
-  const first = await written(2);
-  it.check(first.startsWith('click 1,pagehide 1'), `the page has sent ${first}`);
-  await open(page);
   await written(3);
-  await page.waitForFunction(() => !globalThis.tidewire.pending.length);
-  const all = await written(3);
-  it.check(all === 'click 1,pagehide 1,pagehide 2', `after the next visit, Kafka has ${all}`);
+  await open(page);
+  await page.evaluate(async () => {
+    await globalThis.tidewire.publish('/chat/draft/pagehide', 'next visit'); // It follows all that the store has of this subject.
+  });
+  const all = await written(4);
+  it.check(all === 'click 1,next visit,pagehide 1,pagehide 2', `after the next visit, Kafka has ${all}`);
 }

@@ -48,7 +48,7 @@ const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a 
  * Queues, sends and retries the publishes of one user. `PublishState` lists the steps of each.
  *
  * 1. Each subject has a queue, and only its first publish is in flight. That publish is retried with the same message
- *    id until it is acknowledged or refused. `_sendBehind` is the one exception.
+ *    id until it is acknowledged or refused. `_sendBehind` and `_rush` are the exceptions.
  * 2. With a store, a publish and the time of each attempt are written there before the attempt is sent. If the write
  *    fails, the application gets an error, and the publish continues in memory only. A publish that cannot be removed
  *    from the store is not sent until its attempt can be recorded. A page that is left does not wait for the store.
@@ -276,19 +276,25 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     for (const p of publishes) {
       if (!p._resolve || !isIn(p, 'deferred', 'queued', 'preparing')) continue;
       p._key ??= outboxStore._newKey();
-      const [tried, send] = (this._maySkipStore(p, outboxStore) && this._attempt(p, p._connection as Connection)) || [];
+      const queue = this._queues.get(p._subject) ?? [];
+      const previous = queue[queue.indexOf(p) - 1];
+      const c = (previous ?? p)._connection;
+      // A browser may drop the writes of this task, so a queue with an unstored publish does not wait for answers.
+      const isDue = previous ? isIn(previous, 'sent') && isIn(p, 'queued') && !p._entry.reply && queue.some((one) => !one._session) : isIn(p, 'preparing');
+      const [tried, send] = (c && isDue && this._maySkipStore(p, c, outboxStore) && this._attempt(p, c)) || [];
       if (send) p._entry = { ...p._entry, sent: p._entry.once, tried };
       if (send || (!p._session && !isIn(p, 'ending'))) outboxStore._writeNow(p._key, p._entry);
       if (!send) continue;
+      if (previous) previous._isOvertaken = true;
+      p._connection = c;
       send();
       void this._enqueue(p, () => this._writer._storeOrRemove(p)); // An earlier write may yet replace the attempt.
     }
     outboxStore._handOver();
   }
 
-  private _maySkipStore(p: Publish, outboxStore: OutboxStore): boolean {
-    if (!isIn(p, 'preparing') || this._queues.get(p._subject)?.[0] !== p || this._dependents._mustWait(p)) return false;
-    if (this._isAnonymous(p._connection as Connection, outboxStore)) return false;
+  private _maySkipStore(p: Publish, c: Connection, outboxStore: OutboxStore): boolean {
+    if (this._dependents._mustWait(p) || this._isAnonymous(c, outboxStore)) return false;
     // A stored publish is left to the next client if it may not be retried, or if older ones may be unknown.
     if (p._session && (p._entry.once || !outboxStore._isRead || outboxStore._urgentScan)) return false;
     return !this._others.some(([key, other]) => key < (p._key as string) && other.subject === p._subject && other.state !== 'sent');

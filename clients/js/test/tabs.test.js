@@ -111,7 +111,7 @@ async function page(t, options) {
   return { node, store, open, k, leave, comeBack };
 }
 
-test('a page that is left sends the first publish of each subject, and the next page sends the others in order', async (t) => {
+test('a page that is left sends its publishes in order, and the next page knows of these attempts', async (t) => {
   const { node, store, open, k, leave } = await page(t);
   const publish = (subject, n) => void k.publish(subject, n).catch(() => {});
   publish('/t/click', 1);
@@ -120,12 +120,12 @@ test('a page that is left sends the first publish of each subject, and the next 
   leave();
   publish('/t/pagehide', 3);
   publish('/t/pagehide', 4);
-  await eventually('written', () => written(node).join() === '1,3');
+  await eventually('written', () => written(node).join() === '1,2,3,4');
   node.losesAnswers = false;
   // Another key keeps the next page apart from the locks and messages of the first, which would have ended with it.
   await open({ store: memoryStore(new Map(Array.from(store.items, ([key, text]) => [key.replace('/anna/', '/next/'), text]))), storeKey: 'next' });
-  await eventually('all are written', () => written(node).length === 4);
-  assert.deepEqual(node.pubs.slice(2).filter((op) => op.data % 2).map((op) => op.tried?.length), [2, 2]);
+  await eventually('all are retried', () => node.pubs.length === 8);
+  assert.deepEqual([written(node), node.pubs.slice(4).map((op) => op.tried?.length)], [[1, 2, 3, 4], [2, 2, 2, 2]]);
 });
 
 test('a page that comes back from the cache has written each publish once, and empties its store', async (t) => {
