@@ -53,7 +53,7 @@ export class KeylessMove {
     this._from = _to._under(KEYLESS);
   }
 
-  /** Moves the items if they are this key's. After the first call it reads the store only when that has become likely. */
+  /** Moves the items if they are this key's. Later calls read the store only when that has become likely. */
   async _run(): Promise<void> {
     await this._running;
     if (this._isDue()) await (this._running ??= this._ifOwned((from, to) => this._move(from, to)).finally(() => (this._running = undefined)));

@@ -1,7 +1,7 @@
 import type { Store } from './store.js';
 import type { StoreWatchdog } from './store-watchdog.js';
 
-/** Gives access to the items of a `Store` that have one key prefix. Keys are given and returned without it. @internal */
+/** Gives access to the items of a `Store` that have one key prefix. Its keys lack that prefix. @internal */
 export class Items {
   constructor(private _store: Store, readonly _prefix: string, private _watchdog: StoreWatchdog) {}
 

@@ -32,7 +32,7 @@ export const claimsOf = (who: Identity): Claims => who.claims ?? (who.sub ? { su
 /** Returns those of these claims that hold the name `user`. */
 const holding = (user: string, claims: Claims, names = Object.keys(claims)): string[] => names.filter((name) => claims[name] === digest(user));
 
-/** Returns the claims to keep for a user whom a node has named. They are several only if nothing says which one counts. @internal */
+/** Returns the claims to keep for a user whom a node has named. They are several if none is preferred. @internal */
 export function keptClaims(who: Identity): string[] {
   const all = who.user ? holding(who.user, claimsOf(who)) : [];
   const one = [who.claim, 'sub'].find((name) => name && all.includes(name));
