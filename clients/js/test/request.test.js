@@ -15,7 +15,7 @@ async function desk(t) {
   const { node, client } = await table(t);
   const store = memoryStore();
   const told = [];
-  const open = (options) => client({ store, replies: '/replies/anna', ...options });
+  const open = (options) => client({ store, storeKey: 'anna', replies: '/replies/anna', ...options });
   const listen = (k) => k.on('reply', ({ request, reply, error }) => told.push(`${request.mid} ${reply?.value ?? error.code}`));
   const ask = (k, mid, options) => outcome(k.request('/commands/7', { mid }, { mid, ...options }));
   const answer = (mid) => node.put(`/replies/anna/${mid}`, 'done');
@@ -275,7 +275,7 @@ test('one of the other tabs is told when the tab that has asked is closed', asyn
   const others = [open(), open()];
   others.forEach(listen);
   await Promise.all(others.map((k) => k.publish('/t/1', 1)));
-  assert.deepEqual(others.map(states), ['', '']);
+  assert.deepEqual(others.map(states), ['a sent', 'a sent']);
   await first.close();
   answer('a');
   await eventually('deleted', () => !entries(store));
@@ -323,7 +323,7 @@ test("Anna's reply waits for Anna, and her logout deletes the request", async (t
   const k = open({ token: () => jwt(user) });
   listen(k);
   await once(k, 'live');
-  await k.publish('/t/1', 1);
+  await assert.rejects(k.publish('/t/1', 1), { code: 'other_user' });
   assert.deepEqual([told, k.pending, node.subs.length], [[], [], watches]);
   user = 'anna';
   k.resume();
