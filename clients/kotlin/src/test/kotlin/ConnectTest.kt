@@ -57,7 +57,7 @@ private fun refusedListsShareTokens(query: (Int) -> Pair<String, String?>) {
     fun calls(lists: Int): Int {
         val world = Simulation(1)
         var calls = 0
-        val client = Tidewire(world, listOf("ws://n1/ws"), { "t${++calls}" }, null, false, 20.seconds, null)
+        val client = Tidewire(world, listOf("ws://n1/ws"), { "t${++calls}" }, null, false, 20.seconds, null, null)
         for ((subject, filter) in List(lists, query)) world.scope.launch { client.list(subject, filter).collect() }
         world.advance(30_000)
         return calls
@@ -92,7 +92,7 @@ private fun hangingCallFailsAfterAMinute() {
     val world = Simulation(1)
     var calls = 0
     val token = suspend { if (++calls == 1) CompletableDeferred<String>().await() else "t" }
-    val client = Tidewire(world, listOf("ws://n1/ws"), token, MemoryStore(), false, 20.seconds, null)
+    val client = Tidewire(world, listOf("ws://n1/ws"), token, MemoryStore(), false, 20.seconds, null, "anna")
     world.scope.launch { client.publish("/k/1", text = "a") }
     world.advance(59_000)
     check(calls == 1) { "the function was called $calls times" }
@@ -103,7 +103,7 @@ private fun hangingCallFailsAfterAMinute() {
 /** A plain heartbeat that is handled before the timer must not cancel a deadline that has passed. */
 private fun listIsStaleAfterASleep(hasFrame: Boolean) {
     val world = Simulation(1)
-    val client = Tidewire(world, listOf("ws://n1/ws"), { "t" }, null, false, 20.seconds, null)
+    val client = Tidewire(world, listOf("ws://n1/ws"), { "t" }, null, false, 20.seconds, null, null)
     var isLive = false
     world.scope.launch { client.list("/k/*").collect { isLive = it.isLive } }
     world.advance(2000)
@@ -130,7 +130,7 @@ private fun connectsWhileTheAppsDispatchersAreBlocked() {
         repeat(threads) { dispatcher.asExecutor().execute { end.await() } }
     }
     ServerSocket(0, 8, InetAddress.getByName("127.0.0.1")).use { node ->
-        val client = Tidewire(listOf("ws://127.0.0.1:${node.localPort}/ws"), { "t" }, MemoryStore())
+        val client = Tidewire(listOf("ws://127.0.0.1:${node.localPort}/ws"), { "t" }, MemoryStore(), storeKey = "anna")
         client.hold("/presence/1/anna", text = "here")
         node.soTimeout = 120_000
         check(runCatching { node.accept().close() }.isSuccess) { "the client waits for the app's dispatchers" }

@@ -8,6 +8,7 @@ import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
+import kotlinx.coroutines.delay
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.first
@@ -90,7 +91,11 @@ private class App(private val scope: CoroutineScope) {
                     o["faults"]?.let { faulty.obey(it.jsonObject) }
                     store = faulty
                 }
-                client = connect(o, store)
+                client = try {
+                    connect(o, store)
+                } catch (e: IllegalArgumentException) {
+                    return say("client", "refused", opOf("message" to e.message))
+                }
                 client.onWarning = { say("warnings", "next", opOf("text" to it)) }
                 if (o.flag("deaf") != true) listen()
             }
@@ -273,6 +278,7 @@ private fun connect(o: Op, store: Store?): Tidewire {
         inOrder = true,
         maxBackoff = o.number("backoff_ms")!!.milliseconds,
         replies = o.text("replies"),
+        storeKey = o.text("key"),
     )
 }
 
@@ -283,7 +289,7 @@ private suspend fun playToken(text: String): String = when (text) {
         say("token", "hangs")
         withContext(NonCancellable) { awaitCancellation() }
     }
-    else -> text
+    else -> text.removePrefix("slow:").also { if (it != text) delay(1000) }
 }
 
 private fun trusting(ca: String): OkHttpClient {

@@ -12,6 +12,7 @@ import java.io.File
 fun main(arguments: Array<String>): Unit = runBlocking {
     val node = arguments[0]
     val directory = File(arguments[1])
+    val userId = "anna"
     val item = CompletableDeferred<String?>()
     val chat = CompletableDeferred<String?>()
 
@@ -22,7 +23,7 @@ fun main(arguments: Array<String>): Unit = runBlocking {
     fun add(text: String?) = chat.complete(text)
 
     // The README begins here.
-    val live = Tidewire(listOf(node), token = { fetchToken() }, store = FileStore(directory))
+    val live = Tidewire(listOf(node), { fetchToken() }, FileStore(directory), storeKey = userId)
 
     val orders = live.list("/orders/anna/*", filter = "state=open", limit = 30) // a Flow<Snapshot>
     launch { orders.collect { show(it.records.values) } } // orders.more() loads the next page

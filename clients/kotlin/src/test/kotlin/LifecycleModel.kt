@@ -8,7 +8,6 @@ import tidewire.KeepConnected
 import tidewire.Snapshot
 import tidewire.Tidewire
 import tidewire.TidewireException
-import tidewire.outboxItemNames
 import tidewire.text
 import java.io.IOException
 import kotlin.time.Duration.Companion.seconds
@@ -114,7 +113,7 @@ private class LifecycleModel(private val seed: Int) {
         val calls = ArrayList<Long>() // The running calls began at these times.
         val function = suspend { withContext(world.confined) { playToken(calls) } }
         val nodes = listOf("ws://n1/ws", "ws://n2/ws", "ws://n3/ws")
-        return Tidewire(world, nodes, function, store, false, 20.seconds, "/replies/anna").also { started ->
+        return Tidewire(world, nodes, function, store, false, 20.seconds, "/replies/anna", "anna").also { started ->
             world.scope.launch { started.replies.collect { world.note("${it.request.mid} has ended") } }
             world.scope.launch { started.pending.collect { all -> waiting = all.map { it.mid }.toSet() } }
         }
@@ -283,7 +282,7 @@ private class LifecycleModel(private val seed: Int) {
         check(world.connections.mapNotNull { it.held } == listOfNotNull(held)) { "the key is not $held" }
         eventually("all requests end", 1000) { waiting.isEmpty() }
         pass(1000)
-        check(store.outboxItemNames().none { it.startsWith("out-") }) { "publishes are still stored" }
+        check(store.names().none { "out-" in it }) { "publishes are still stored" }
 
         val costs = world.dials to tokenCalls
         keep()

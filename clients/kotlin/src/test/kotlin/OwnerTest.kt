@@ -4,7 +4,7 @@ import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.withTimeout
 import okio.ByteString.Companion.encodeUtf8
-import tidewire.Store
+import tidewire.StorePart
 import tidewire.Tidewire
 import tidewire.TidewireException
 import java.net.InetAddress
@@ -21,14 +21,15 @@ suspend fun main(): Unit = withTimeout(120_000) {
 
 private fun jwt(name: String): String = "a." + """{"sub":"$name"}""".encodeUtf8().base64Url() + ".c"
 
-private fun annasStore(): Store = MemoryStore().apply { write("meta", """{"format":2,"sub":"anna"}""") }
+private fun annasStore(): StorePart =
+    StorePart(MemoryStore(), "anna").apply { write("meta", """{"format":2,"sub":"anna"}""") }
 
 /** Ben's token is slow, so his publish is stored as Anna's. Left there, it would be written under her name. */
 private suspend fun anotherUsersPublishIsRemoved(nodes: List<String>): Unit = coroutineScope {
     val store = annasStore()
     store.write("out-1-a", """{"op":{"subject":"/k","mid":"a"}}""")
     val token = CompletableDeferred<String>()
-    val client = Tidewire(nodes, { token.await() }, store)
+    val client = Tidewire(nodes, { token.await() }, store.store, storeKey = "anna")
     val answer = async { runCatching { client.publish("/k", text = "by Ben") } }
     client.pending.first { it.size == 2 }
     token.complete(jwt("ben"))
@@ -40,7 +41,7 @@ private suspend fun anotherUsersPublishIsRemoved(nodes: List<String>): Unit = co
 
 private suspend fun idleClientAsksAtResume(nodes: List<String>) {
     val name = AtomicReference("anna")
-    val client = Tidewire(nodes, { jwt(name.get()) }, annasStore())
+    val client = Tidewire(nodes, { jwt(name.get()) }, annasStore().store, storeKey = "anna")
     client.pause().join()
     name.set("ben")
     client.resume()

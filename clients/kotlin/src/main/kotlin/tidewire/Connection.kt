@@ -114,11 +114,11 @@ internal class Connection(
 
     /** Returns false if a publish of [author] would be written as nobody's. */
     fun speaksFor(author: Identity): Boolean {
-        val shown = token ?: return !author.isKnown
-        if (user != "" || !author.isKnown) return true
+        val shown = token ?: return author.isBlank
+        if (user != "" || author.isBlank) return true
         // A cluster may take names from a claim that the tokens of this author have never had.
         val named = identityOf(shown)
-        return author.user == null && named.isKnown && (author.sub == null || author.sub == named.sub)
+        return author.user == null && !named.isBlank && (author.sub == null || author.sub == named.sub)
     }
 
     /**
@@ -170,6 +170,7 @@ internal class Connection(
         if (token == null && op.text("auth") == "required") {
             throw TidewireException("unauthenticated", "the node needs a token: pass one")
         }
+        if (token == null) settings.login.confirmNobody(hasCookie = !op.text("user").isNullOrEmpty())
         token?.let(::auth) ?: open()
     }
 
@@ -198,7 +199,6 @@ internal class Connection(
     }
 
     private fun open() {
-        if (token == null) settings.login.confirmNobody()
         isReady = true
         opened(this)
     }

@@ -6,11 +6,15 @@ import java.io.IOException
 /**
  * Keeps each item as a file in a directory of its own. Put that directory under `noBackupFilesDir`.
  *
- * @param maxBytes limits the total size of the cached lists. Beyond it, lists that are rarely used are evicted first.
+ * @param maxBytes limits the size of each key's cached lists. Beyond it, lists that are rarely used are evicted first.
  */
 public class FileStore(private val folder: File, private val maxBytes: Long = 50L shl 20) : Store {
-    // All writes use the same temporary file, so killed processes leave at most one behind.
-    private val next = File(folder, "text.new")
+    // All writes for one key use the same temporary file, so killed processes leave at most one behind. Another key has
+    // another one, because its client may write at the same time.
+    private fun draftFor(name: String) = File(folder, tagOf(name) + "text.new")
+
+    /** Returns the names of the list items that have the same key as the item [name]. */
+    private fun listsBeside(name: String) = names().filter { it.startsWith(LIST) && tagOf(it) == tagOf(name) }
 
     override fun names(): List<String> {
         if (!folder.exists()) return emptyList()
@@ -25,7 +29,7 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
 
     override fun write(name: String, text: String) {
         replace(name, text.toByteArray())
-        if (name.startsWith(LIST)) trim()
+        if (name.startsWith(LIST)) trim(name)
     }
 
     /**
@@ -40,6 +44,7 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
 
     private fun replace(name: String, bytes: ByteArray) {
         folder.mkdirs()
+        val next = draftFor(name)
         next.outputStream().use {
             it.write(bytes)
             it.fd.sync()
@@ -51,14 +56,14 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
     }
 
     override fun delete(name: String) {
-        next.delete() // A leftover temporary file may hold the same data.
+        draftFor(name).delete() // A leftover temporary file may hold the same data.
         val file = File(folder, name)
         if (!file.delete() && file.exists()) throw IOException("cannot delete $file")
     }
 
     /** Keeps the lists with the highest eviction scores that fit, and deletes all items of the others. */
-    private fun trim() {
-        val files = names().filter { it.startsWith(LIST) }.sorted().map { File(folder, it) }
+    private fun trim(name: String) {
+        val files = listsBeside(name).sorted().map { File(folder, it) }
         if (files.sumOf { it.length() } <= maxBytes) return
         val lists = files.groupBy { listOfItem(it.name) }.values.map { it to evictionScore(it) }
         var room = maxBytes
@@ -79,7 +84,7 @@ public class FileStore(private val folder: File, private val maxBytes: Long = 50
 
     private fun checkFits(name: String, size: Int) {
         // A new base layer replaces all layers of its list, so those do not count.
-        val kept = names().filter { it.startsWith(LIST) && it != name && listOfItem(it) != name }
+        val kept = listsBeside(name).filter { it != name && listOfItem(it) != name }
         if (size + kept.sumOf { File(folder, it).length() } > maxBytes) throw CacheFullException(size > maxBytes)
     }
 }

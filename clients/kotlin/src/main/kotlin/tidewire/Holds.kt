@@ -34,7 +34,7 @@ internal class Holds(private val links: Links) : Rider {
 
     private val keys = LinkedHashMap<String, Key>()
     private val heldBack = HashMap<Hold, Identity>() // These holds wait for a node to name their user again.
-    private val hasUser get() = links.settings.login.present.isKnown
+    private val hasUser get() = !links.settings.login.present.isBlank
     private val all get() = keys.values.flatMap { it.values.keys }
     private val loggedOut = TidewireException("unauthenticated", "the user has logged out")
     private val pollBackoff = Backoff(links.settings.platform.random)
@@ -82,8 +82,7 @@ internal class Holds(private val links: Links) : Rider {
         if (hasUser) pollBackoff.reset()
         for (key in keys.values) {
             if (hasUser) key.needsUser = true
-            val isHeldBack = !links.settings.login.present.isBlank && key.values.keys.any(heldBack::containsKey)
-            if (hasUser || !key.needsUser || isHeldBack) continue
+            if (hasUser || !key.needsUser) continue
             key.sent = null
             key.show(key.full, loggedOut)
         }

@@ -6,8 +6,6 @@ import kotlinx.serialization.json.JsonPrimitive
 import kotlinx.serialization.json.jsonPrimitive
 import okio.ByteString.Companion.decodeBase64
 
-private val USUAL_ID =
-    Regex("user\\.id|(.*[/:-])?(sub|uid|oid|user|user[_-]?id|nameid|nameidentifier)", RegexOption.IGNORE_CASE)
 private val PER_TOKEN = setOf("exp", "iat", "nbf", "jti")
 private const val MAX_CLAIM_DEPTH = 8
 private const val CONFLICT = -1L // This digest equals that of no value.
@@ -33,24 +31,15 @@ internal data class Identity(
         stored.text("claim"),
     )
 
-    val isKnown: Boolean get() = user != null || usual.isNotEmpty()
-
     /** Nothing tells this identity from another. */
-    val isBlank: Boolean get() = !isKnown && claims == null
+    val isBlank: Boolean get() = user == null && sub == null && claims == null
 
     val json: Op get() = opOf("user" to user, "sub" to sub, "claims" to claims, "claim" to claim)
 
-    /** This copy has only what identifies the user, because each stored publish repeats it. */
-    val brief: Identity
-        get() = copy(claims = claims?.filterKeys((kept + usual)::contains), claim = claim.takeIf { it != "sub" })
-
-    private val digests get() = claims ?: sub?.let { mapOf("sub" to digest(it)) }.orEmpty()
+    val digests: Map<String, Long> get() = claims ?: sub?.let { mapOf("sub" to digest(it)) }.orEmpty()
 
     // A user whom a node has named has several kept claims only if nothing says which one counts.
-    private val kept get() = holding(user, listOfNotNull(claim, "sub")).take(1).ifEmpty { holding(user) }
-
-    // The claim `id` counts only if there is no other usual one, because it may name the token.
-    private val usual get() = digests.keys.filter(USUAL_ID::matches).ifEmpty { digests.keys.filter { it == "id" } }
+    val kept: List<String> get() = holding(user, listOfNotNull(claim, "sub")).take(1).ifEmpty { holding(user) }
 
     /** Returns false if two users differ, or a token lacks what is kept of the user whom a node has named. */
     fun matches(newer: Identity): Boolean {
@@ -60,12 +49,9 @@ internal data class Identity(
             return agree(kept + newer.kept).takeIf { holding(user, newer.kept).isEmpty() } ?: (user == newer.user)
         }
         if (kept.isNotEmpty() && newer.claims != null) return agree(kept) == true
-        if (user != null && claims == null && newer.claims != null) {
-            // An earlier release has stored only the name. If that is an integer, any claim may hold it by chance.
-            val names = if (sub == null && user.all { it in '0'..'9' }) newer.usual else emptyList()
-            if (newer.holding(user, names.ifEmpty { newer.claims.keys }).isEmpty()) return false
-        }
-        return agree(newer.kept) ?: agree(listOfNotNull(claim)) ?: agree(usual) ?: true
+        // An earlier release has stored only the name, so any claim may be the one that holds it.
+        if (user != null && claims == null && newer.claims != null && newer.holding(user).isEmpty()) return false
+        return agree(newer.kept) ?: agree(listOf(claim ?: "sub")) ?: true
     }
 
     /** Returns all that is known of one user. Only a token that a node has named replaces earlier claims. */

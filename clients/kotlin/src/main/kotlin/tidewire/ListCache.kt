@@ -106,8 +106,10 @@ internal class ListCache(val store: Store, private val now: () -> Long = System:
         return ListUsage(query, now(), launches, isUnconfirmed)
     }
 
-    private fun writeItem(name: String, text: String) {
-        if (store is FileStore) store.writeIfFits(name, text) else store.write(name, text)
+    private fun writeItem(name: String, text: String, target: Store = store): Unit = when (target) {
+        is StorePart -> writeItem(target.tagged(name), text, target.store)
+        is FileStore -> target.writeIfFits(name, text)
+        else -> target.write(name, text)
     }
 
     private fun writeUsage(usage: ListUsage) {

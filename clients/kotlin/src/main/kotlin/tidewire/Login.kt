@@ -15,6 +15,7 @@ internal class Login(
     scope: CoroutineScope,
     private val platform: Platform,
     private val learned: (earlier: Identity?, isFinal: Boolean) -> Unit,
+    private val onCookie: () -> Unit,
 ) {
     private val calls = function?.let { TokenCalls(it, scope, platform, ::answered) }
 
@@ -78,11 +79,15 @@ internal class Login(
     fun confirm(token: String, answer: Op) {
         confirmed = token
         isNodeSilent = answer.text("user") == null
-        learn(identityOf(token, answer), isNobody = answer.text("user") == "", isFinal = true)
+        val isLoggedOut = answer.text("user") == "" && (identity.user ?: identity.sub) != null
+        learn(identityOf(token, answer), isNobody = isLoggedOut, isFinal = true)
     }
 
-    /** A node has accepted a connection without a token. */
-    fun confirmNobody(): Unit = learned(null, true)
+    /** A node has accepted a connection without a token, but may have named a user by a cookie. */
+    fun confirmNobody(hasCookie: Boolean) {
+        if (hasCookie) onCookie()
+        learned(null, true)
+    }
 
     /** Keeps the claim that a node has named for [other], because it also tells the next users apart. */
     fun inheritClaim(other: Identity) {

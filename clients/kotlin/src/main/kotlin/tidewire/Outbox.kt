@@ -44,6 +44,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     private var timer: Job? = null
     private var isRepairDue = false
     private var isLoaded = false
+    private var reloads = 0 // So many calls of reload have not had their turn yet.
     private var isPaused = false
     private var wasResumed = false
     private var isClosed = false
@@ -70,6 +71,9 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
 
     /** A pause waits for entries with `after` too, because the earlier request may be answered at any moment. */
     private val hasUnsent: Boolean get() = (visible + heldBack.keys).any { !it.waitsForResume && !it.isStoredAsSent }
+
+    /** Older entries may be about to be loaded, and nothing must overtake them. */
+    val isLoading: Boolean get() = !isLoaded || reloads > 0
 
     val hasHeldBack: Boolean get() = heldBack.isNotEmpty()
 
@@ -147,11 +151,31 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     private suspend fun load(): Result<Unit> = if (isLoaded) {
         Result.success(Unit)
     } else {
-        outboxStore.load().map { all ->
+        outboxStore.load(entries + refusedEntries).map { all ->
             all.filterTo(entries) { it.refusal == null }
             all.filterTo(refusedEntries) { it.refusal != null }
+            entries.sortBy { it.id }
+            refusedEntries.sortBy { it.id }
             isLoaded = true
             dropRepublished()
+        }
+    }
+
+    /**
+     * Is called when older entries move into the store, or the client stops using the store. In the latter case only
+     * this client's publishes go on, in memory.
+     */
+    fun reload() {
+        reloads++
+        enqueue {
+            reloads--
+            isLoaded = false
+            if (!userStore.exists) {
+                entries.retainAll { it.isOwn }
+                refusedEntries.clear()
+                for (entry in entries.toList()) outboxStore.removeForeign(entry)
+            }
+            repairSoon()
         }
     }
 

@@ -103,7 +103,7 @@ internal class OutboxEntry(
      * growing the item in a full store.
      */
     fun text(hasMessage: Boolean): String {
-        val notes = author.brief.json.with("tried" to tried?.toList(), "expires" to expiresAt, "code" to refusal?.code)
+        val notes = opOf("tried" to tried?.toList(), "expires" to expiresAt, "code" to refusal?.code)
             .with("message" to refusal?.message?.takeIf { hasMessage })
         val request = notes.with("reply" to reply, "replyMs" to replyMs, "until" to until, "after" to after)
         val all = if (refusal == null) request else notes

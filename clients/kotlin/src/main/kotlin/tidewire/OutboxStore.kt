@@ -14,15 +14,6 @@ internal val OUTBOX_PREFIXES = listOf(WAITING, SENT, REFUSED)
 internal fun Store.outboxItemNames(): List<String> = names().filter { name -> OUTBOX_PREFIXES.any(name::startsWith) }
 
 /**
- * Returns the author of the stored publishes. A store can have publishes but no [META] if it was wiped just before one
- * was written.
- */
-internal fun Store.findAuthor(reader: OutboxReader): Identity? {
-    val texts = reader.read(this) { true }.values.filterNotNull()
-    return texts.firstNotNullOfOrNull { text -> OutboxEntry.parse(text)?.author?.takeUnless { it.isBlank } }
-}
-
-/**
  * Handles a store whose owner item is corrupt. It deletes the lists, and renames the publishes to `unowned-*`, where no
  * client sends or shows them.
  */
@@ -47,10 +38,10 @@ internal class OutboxStore(private val userStore: UserStore, settings: Settings)
 
     val hasNoPendingDeletes: Boolean get() = pendingDeletes.isEmpty()
 
-    /** Returns all stored entries, the oldest first. */
-    suspend fun load(): Result<List<OutboxEntry>> = userStore.read {
+    /** Returns the stored entries apart from the [known] ones, the oldest first. */
+    suspend fun load(known: List<OutboxEntry>): Result<List<OutboxEntry>> = userStore.read {
         reader.read(store) { store.read(META) != null }
-    }.await().map { texts -> parse(texts.orEmpty()) }
+    }.await().map { texts -> parse(texts.orEmpty() - pendingDeletes - known.flatMap(::items).toSet()) }
 
     private fun parse(texts: Map<String, String?>): List<OutboxEntry> =
         texts.keys.map { it.substringAfter('-') }.distinct().sorted().mapNotNull { id ->

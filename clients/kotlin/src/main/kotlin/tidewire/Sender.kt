@@ -31,6 +31,7 @@ internal class Sender(
     }
 
     override fun opened(connection: Connection) {
+        if (outbox.isLoading) return
         for (entry in outbox.sendable.distinctBy { it.pending.subject }) {
             if (started.add(entry)) sendAfter(0, connection, entry)
         }

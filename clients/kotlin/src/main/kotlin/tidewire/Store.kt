@@ -1,8 +1,8 @@
 package tidewire
 
 /**
- * A persistent key-value store for one user of one cluster. Only one client uses it at a time. The client makes one
- * call at a time, on a thread that may block.
+ * A persistent key-value store. Each `storeKey` has its own names in it, which only one client uses at a time. A client
+ * makes one call at a time, on a thread that may block.
  *
  * Names consist of letters, digits and `-`. A store may evict texts whose names begin with `list-`, and no others. A
  * full store should throw instead: the client then evicts the lists that it needs least.

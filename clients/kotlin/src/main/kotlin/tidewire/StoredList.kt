@@ -13,7 +13,7 @@ internal val Query.storedName: String
     get() = LIST + "${jsonOf(listOf(subject, filter, order.wire, limit))}".encodeUtf8().sha256().hex().take(HASH_LENGTH)
 
 /** Returns the [storedName] of the list to which an item belongs. */
-internal fun listOfItem(name: String): String = name.take(LIST.length + HASH_LENGTH)
+internal fun listOfItem(name: String): String = LIST + name.removePrefix(LIST).substringBefore('-')
 
 /** Holds a list's rows together with their vector, so the client can resume from it however old it is. */
 internal class StoredList(val records: Map<String, Message>, val at: Cursor, val next: String?, val asOf: Long)

@@ -44,17 +44,18 @@ public class Tidewire internal constructor(
     inOrder: Boolean,
     maxBackoff: Duration,
     replies: String?,
+    storeKey: String?,
 ) {
     /**
      * @param nodes addresses such as `wss://live.example.com/ws`.
      * @param token is called for each connection, and before a token expires. A call is cancelled after a minute.
-     * @param store lets lists and publishes outlive the process. It belongs to the first user whom a token names: with
-     *   another user's token nothing of it is sent, shown or deleted, and [errors] has `other_user`.
+     * @param store lets lists and publishes outlive the process. If users log in, it needs a [storeKey].
      * @param http may have your own CA or proxy. If it sets a `User-Agent`, keep `okhttp/` in front:
      *   that is how nodes know that they may compress.
      * @param inOrder try the nodes in their order instead of a random one.
      * @param maxBackoff the longest wait between attempts to connect.
      * @param replies the subject under which the backend answers this user's requests: `subjectOf("replies", user)`.
+     * @param storeKey the user's id. Each key has its own part of the store.
      */
     public constructor(
         nodes: List<String>,
@@ -64,7 +65,8 @@ public class Tidewire internal constructor(
         inOrder: Boolean = false,
         maxBackoff: Duration = 20.seconds,
         replies: String? = null,
-    ) : this(Jvm(http), nodes, token, store, inOrder, maxBackoff, replies)
+        storeKey: String? = null,
+    ) : this(Jvm(http), nodes, token, store, inOrder, maxBackoff, replies, storeKey?.ifEmpty { null })
 
     /**
      * Hears once of each thing that a node accepts but takes for a mistake, such as a filter that can match nothing. It
@@ -76,12 +78,13 @@ public class Tidewire internal constructor(
     private val confined = platform.confined
     private val scope = CoroutineScope(confined + SupervisorJob())
     private val reports = MutableSharedFlow<TidewireException>(64, 0, BufferOverflow.DROP_OLDEST)
-    private val login: Login = Login(token, scope, platform, ::learned)
+    private val login: Login = Login(token, scope, platform, ::learned) { userStore.leaveIfKeyless() }
     private val warnings = Warnings { warning -> scope.launch { onWarning(warning) } }
     private val settings =
         Settings(urls(nodes), inOrder, maxBackoff.inWholeMilliseconds, login, platform, scope, warnings, ::report)
+    private val storePart = store?.let { StorePart(it, storeKey) }
     private val userStore: UserStore =
-        UserStore(store, settings, ::userChanged, ::lockChanged) { outbox.onPossibleLoss() }
+        UserStore(storePart, settings, ::userChanged, ::lockChanged, ::reload) { outbox.onPossibleLoss() }
     private val links: Links = Links(settings, ::limited, ::permitted, ::resend) { lists.deny(it) }
     private val lists: Lists = Lists(links, userStore, confined)
     private val outbox: Outbox = Outbox(links, userStore)
@@ -98,6 +101,7 @@ public class Tidewire internal constructor(
     private val isClosed: Boolean get() = lifecycle.state == State.Closed
 
     init {
+        require(token == null || store == null || storeKey != null) { NEEDS_KEY }
         require(replyStem == null || (replyStem.startsWith("/") && !replyStem.endsWith("/*"))) {
             "replies is $replyStem: pass a subject such as /replies/anna"
         }
@@ -360,7 +364,7 @@ public class Tidewire internal constructor(
     public fun close(): Job = scope.launch { end(isLogout = false) }
 
     /**
-     * Closes the client, empties its lists, and deletes everything in the store, also the publishes that wait.
+     * Closes the client, empties its lists, and deletes all that its key has stored, also the publishes that wait.
      *
      * @throws TidewireException if the store fails, or is another user's. You may call it again.
      */
@@ -505,6 +509,12 @@ public class Tidewire internal constructor(
 
     private fun lockChanged() {
         if (!isClosed) outbox.userChanged()
+    }
+
+    private fun reload() {
+        if (isClosed) return
+        lists.restart()
+        outbox.reload()
     }
 
     private companion object {

@@ -15,11 +15,13 @@ internal const val FORMAT = 2
 
 internal fun lockedError(): TidewireException = TidewireException(
     "other_user",
-    "the store belongs to another user than the token: close the client, and give each user a store of their own",
+    "the token names another user: make a client for each user, with the user's id as storeKey",
 )
 
+internal fun parseMeta(text: String): Op? = runCatching { parseOp(text) }.getOrNull()?.takeIf { "format" in it }
+
 /**
- * Serializes all access to the app's [Store], and keeps other users out of it.
+ * Serializes all access to one [StorePart], and keeps other users out of it.
  *
  * 1. Jobs run in the order in which they were queued, even if nobody awaits them. Without a store their result is null.
  * 2. A job runs only after [META] has been read. It fails if the store is locked, which means that the current user is
@@ -28,23 +30,26 @@ internal fun lockedError(): TidewireException = TidewireException(
  *
  * @param changed is called when the user seems to have changed, or the store was hidden or shown.
  * @param lockChanged is called when the store was locked or unlocked, or the publishes are no longer the user's.
+ * @param reload is called when older items are about to move into the store, or the client has stopped using it.
  * @param onPossibleLoss is called when the store may have been wiped.
  */
 internal class UserStore(
-    store: Store?,
+    private val part: StorePart?,
     private val settings: Settings,
     private val changed: (mustReconnect: Boolean) -> Unit,
     private val lockChanged: () -> Unit,
+    private val reload: () -> Unit,
     private val onPossibleLoss: () -> Unit,
 ) {
-    private val listCache = store?.let { ListCache(it, settings.platform::now) }
+    private val listCache = part?.let { ListCache(it, settings.platform::now) }
     private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
-    private val reader = OutboxReader(settings.platform.monotonic)
+    private val move = part?.let { KeylessMove(it, settings.platform) }
     private var firstToken: Job? = null
     private var userGeneration = 0 // This counter rises with each call of `changed`.
     private var storedOwner: Identity? = null // META names this owner.
 
-    val exists: Boolean = store != null
+    var exists: Boolean = part != null
+        private set
 
     /** The owner is the user whom the store names, or else the first one seen. Without a store a node changes it. */
     var owner: Identity = Identity()
@@ -91,6 +96,15 @@ internal class UserStore(
             changed(isOtherUser || !wasAwaiting)
         }
         if (isLockChanged) lockChanged()
+        if (isRead && !isHidden && move?.plan(identity, owner) == true) reload()
+    }
+
+    /** Stops using a store without a key, because somebody has logged in, and its items may be anybody's. */
+    fun leaveIfKeyless() {
+        if (!exists || part?.key != null) return
+        exists = false
+        settings.report(TidewireException("storage", NEEDS_KEY))
+        reload()
     }
 
     fun <T> read(forLists: Boolean = false, job: ListCache.() -> T): Deferred<Result<T?>> =
@@ -109,7 +123,7 @@ internal class UserStore(
 
     /** Runs a job even if the store is locked. It serves only to delete what this client should not have written. */
     fun despiteLock(job: Store.() -> Unit): Deferred<Result<Unit?>> =
-        enqueue { listCache, _ -> blocking { listCache.store.job() } }
+        enqueue(isForced = true) { listCache, _ -> blocking { listCache.store.job() } }
 
     /**
      * Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
@@ -134,6 +148,7 @@ internal class UserStore(
     private fun <T> enqueue(
         forLists: Boolean = false,
         isErasing: Boolean = false,
+        isForced: Boolean = false,
         job: suspend (ListCache, check: () -> Unit) -> T,
     ): Deferred<Result<T?>> = settings.scope.async(start = CoroutineStart.UNDISPATCHED) {
         if (listCache == null) return@async Result.success(null)
@@ -141,8 +156,9 @@ internal class UserStore(
         fun isDenied() = if (forLists) isHidden || userGeneration != user else isLocked || lockGeneration != lock
         mutex.withLock {
             runCatching {
-                if (!isRead) open(listCache.store, isErasing)
-                job(listCache) { if (isDenied()) throw lockedError() }
+                if (exists && !isRead) open(listCache.store, isErasing)
+                move?.finish()
+                if (exists || isForced) job(listCache) { if (isDenied()) throw lockedError() } else null
             }.onFailure { if (!isDenied()) settings.report(it.withCode("storage")) }
         }
     }
@@ -150,6 +166,8 @@ internal class UserStore(
     private suspend fun open(store: Store, isErasing: Boolean) {
         val asking = firstToken ?: settings.login.askEarly()
         firstToken = asking
+        withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
+        if (move?.open(settings.login.identity) == false) return leaveIfKeyless()
         val text = blocking { retryOnce { store.read(META) } }
         val meta = text?.let(::parseMeta)
         if (text != null && meta == null && !isErasing) {
@@ -158,15 +176,11 @@ internal class UserStore(
         }
         check((meta?.number("format") ?: 0) <= FORMAT) { "the store has a newer format: update the app" }
         storedOwner = meta?.let(::Identity)
-        val stored = storedOwner ?: blocking { store.findAuthor(reader) }
-        withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
-        if (stored?.isBlank == false) owner = stored
+        owner = storedOwner?.takeUnless { it.isBlank } ?: owner
         settings.login.inheritClaim(owner)
         isRead = true
         checkOwner(isOtherUser = false, isFinal = true)
     }
-
-    private fun parseMeta(text: String): Op? = runCatching { parseOp(text) }.getOrNull()?.takeIf { "format" in it }
 
     private suspend fun claim(listCache: ListCache) {
         if (blocking { retryOnce { listCache.store.read(META) } } == null) {

@@ -40,7 +40,8 @@ open class App : Application() {
 
     override fun onCreate() {
         super.onCreate()
-        live = Tidewire(listOf(node), { fetchToken(backend, user) }, FileStore(File(noBackupFilesDir, user)))
+        val store = FileStore(File(noBackupFilesDir, user))
+        live = Tidewire(listOf(node), { fetchToken(backend, user) }, store, storeKey = user)
         live.pause() // Android also starts the process in the background, so only a handle may connect it.
         onNetworkChange(live::networkChanged)
         // The list stays open for five seconds without a screen, so a rotation does not load it again.
