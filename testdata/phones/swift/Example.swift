@@ -20,9 +20,12 @@ enum Example {
 
     static func main() async throws {
         let (node, directory) = (CommandLine.arguments[1], URL(fileURLWithPath: CommandLine.arguments[2]))
+        let userID = "anna"
 
         // The README begins here.
-        let live = try Tidewire([node], store: FileStore(directory)) { try await fetchToken() }
+        let live = try Tidewire([node], store: FileStore(directory), storeKey: userID) {
+            try await fetchToken()
+        }
 
         let orders = live.list("/orders/anna/*", filter: "state=open", limit: 30)  // orders.more() loads the next page
         Task {  // A loop lasts until its task is cancelled or the client is closed.

@@ -113,14 +113,15 @@ enum Promises {
     /// Ben publishes into Anna's store before a node has said whom his token names. That was later written as Anna's.
     static func anotherUsersPublishIsRemoved() async throws {
         let store = MemoryStore()
-        store.entries["out-000000000001-a"] = Data(#"{"op":{"op":"pub","subject":"/chat","mid":"a"}}"#.utf8)
-        try OutboxStore(store).claim(for: Identity(user: "anna"))
+        let part = StorePart(store, key: "anna")
+        try part.write(Data(#"{"op":{"op":"pub","subject":"/chat","mid":"a"}}"#.utf8), to: "out-000000000001-a")
+        try OutboxStore(part).claim(for: Identity(user: "anna"))
         let before = store.entries
-        let client = try Tidewire(["ws://127.0.0.1/ws"], store: store, transport: NoNetwork()) { "opaque" }
+        let client = try Tidewire(["ws://127.0.0.1/ws"], store: store, storeKey: "anna", transport: NoNetwork()) { "t" }
         client.parts.links.pause()
         let answer = client.enqueue("/chat", value: .text("by Ben"))
         for await pending in client.pending where pending.count == 2 { break }
-        client.parts.account.authenticated("opaque", answer: try Op(JSON(ArraySlice(#"{"user":"ben"}"#.utf8))))
+        client.parts.account.authenticated("t", answer: try Op(JSON(ArraySlice(#"{"user":"ben"}"#.utf8))))
         let error = await answer.result.failure as? TidewireError
         await client.close()
         precondition(error?.code == .otherUser && error?.value == .text("by Ben"), "it is not refused with its content")

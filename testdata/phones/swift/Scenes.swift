@@ -56,7 +56,7 @@ struct Scenes {
     private static func twoScenesShareAClient() async throws {
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
         defer { try? FileManager.default.removeItem(at: folder) }
-        let live = try connect(directory: folder) { nil }
+        let live = try connect(directory: folder, user: "anna") { nil }
         let left = show(live, in: .background)
         await expect(live, .paused, "after a start in the background")
         left.change(ScenePhase.inactive)

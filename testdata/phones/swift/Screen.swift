@@ -3,8 +3,8 @@ import SwiftUI
 import Tidewire
 import UIKit
 
-func connect(directory: URL, token: @escaping @Sendable () async throws -> String?) throws -> Tidewire {
-    let live = try Tidewire(["wss://live.example.com/ws"], store: FileStore(directory), token: token)
+func connect(directory: URL, user: String, token: @escaping @Sendable () async throws -> String?) throws -> Tidewire {
+    let live = try Tidewire(["wss://live.example.com/ws"], store: FileStore(directory), storeKey: user, token: token)
     live.pause()  // iOS may start the app in the background. The first handle ends this pause.
     return live
 }

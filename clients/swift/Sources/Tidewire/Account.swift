@@ -23,7 +23,7 @@ final class Account {
     }
 
     nonisolated static let otherUser = TidewireError(
-        .otherUser, "the store belongs to another user: give each user a store, or call logout before the user changes")
+        .otherUser, "the token names another user: make a client for each user, with the user's id as storeKey")
     private static let tokenWait: TimeInterval = 0.3
 
     let tokens: Tokens
@@ -34,6 +34,8 @@ final class Account {
     var learned: (_ earlier: Identity?, _ isFinal: Bool) -> Void = { _, _ in }
     /// It is called to send a fresh token to a node, because only a node knows whom an opaque token names.
     var verify: () -> Void = {}
+    /// It is called when older items are about to move into the store, or the client has stopped using it.
+    var reload: () -> Void = {}
 
     private(set) var access = Access.opening
     /// The latest token was missing, or named nobody.
@@ -48,7 +50,7 @@ final class Account {
     private var first = Identity()
     private var owner: Identity?  // It is nil until it has been read from the store.
     private var obstacle = Access.opening  // This is the access for as long as the owner is unknown.
-    private var awaitsToken = false
+    private var hasBegun = false
     private(set) var hasUser = false  // The latest token has named a user.
     private var verifiedToken: String?
     private var isNodeSilent = false  // The last node has accepted a token without naming a user, so tokens decide.
@@ -70,15 +72,16 @@ final class Account {
 
     func start() {
         guard userStore.exists else { return decide() }
+        guard tokens.exist else { return begin() }
+        tokens.prefetch(then: begin)
+        after(Self.tokenWait, begin)
+    }
+
+    private func begin() {
+        guard !hasBegun else { return }
+        hasBegun = true
+        userStore.scheduleMove(for: current)
         readOwner()
-        guard tokens.exist else { return }
-        awaitsToken = true
-        let goOn: Engine.Job = { [self] in
-            awaitsToken = false
-            decide()
-        }
-        tokens.prefetch(then: goOn)
-        after(Self.tokenWait, goOn)
     }
 
     func close() {
@@ -96,12 +99,14 @@ final class Account {
     /// Records that a node has accepted a token.
     func authenticated(_ token: String, answer: Op) {
         verifiedToken = token
-        (isNobody, isNodeSilent) = (answer["user"]?.string == "", answer["user"]?.string == nil)
+        isNobody = answer["user"]?.string == "" && (current.user ?? current.sub) != nil
+        isNodeSilent = answer["user"]?.string == nil
         see(Identity(token: token, answer: answer), isFinal: true)
     }
 
-    /// Records that a node has accepted a connection without a token.
-    func connectedAsNobody() {
+    /// Records that a node has accepted a connection without a token, but may have named a user by a cookie.
+    func connectedAsNobody(hasCookie: Bool) {
+        if hasCookie { leaveIfKeyless() }
         decide(isFinal: true)
         learned(nil, true)
     }
@@ -113,7 +118,7 @@ final class Account {
         if isNamed { return author.isSame(as: Identity(token: token, answer: answer)) }
         // A cluster may take user names from a claim that this user's tokens have never had.
         let shown = Identity(token: token)
-        return author.isUnknown || author.user == nil && !shown.isUnknown && author.sub == shown.sub
+        return author.isBlank || author.user == nil && !shown.isBlank && author.sub == shown.sub
     }
 
     /// Deletes everything in the store, unless it is somebody else's.
@@ -130,8 +135,9 @@ final class Account {
         userStore.run {
             try $0.open()
         } then: { [self] result in
-            guard !isClosed else { return }
+            guard !isClosed, userStore.exists else { return }
             switch result {
+            case .success(nil): leaveIfKeyless()
             case .failure(let error):
                 obstacle = .failing(error)
                 alarm = after(backoff.next()) { self.readOwner() }
@@ -145,7 +151,22 @@ final class Account {
             case .success: claim(for: first)
             }
             decide()
+            moveIfOwner()
         }
+    }
+
+    /// Stops using a store without a key, because somebody has logged in, and its items may be anybody's.
+    private func leaveIfKeyless() {
+        guard userStore.exists, !userStore.hasKey else { return }
+        userStore.report(TidewireError(.storage, StorePart.needsKey))
+        (owner, userStore.exists) = (nil, false)
+        reload()
+    }
+
+    private func moveIfOwner() {
+        guard let owner, access == .open, userStore.move?.plan(for: current, partOwner: owner) == true else { return }
+        userStore.scheduleMove(for: current)
+        reload()
     }
 
     private func claim(for identity: Identity) {
@@ -159,8 +180,9 @@ final class Account {
         if earlier == nil { current.follow(seen) } else { current = seen }
         if let earlier { current.inheritClaim(from: earlier) }
         first.learn(from: current)
-        hasUser = !isNobody && !current.isUnknown
+        hasUser = !isNobody && !current.isBlank
         decide(isOtherUser: earlier != nil, isFinal: isFinal)
+        moveIfOwner()
         learned(earlier, isFinal)
     }
 
@@ -170,9 +192,9 @@ final class Account {
         if var known = owner {
             known.learn(from: current)
             if known != owner { claim(for: known) }
-            access = !known.isSame(as: current) ? .denied(Self.otherUser) : awaitsToken ? .opening : .open
+            access = known.isSame(as: current) ? .open : .denied(Self.otherUser)
         } else {
-            access = !userStore.exists ? .open : awaitsToken ? .opening : obstacle
+            access = userStore.exists ? obstacle : .open
         }
         let isOwner = userStore.exists ? !isLocked : first.isSame(as: current)
         // A client that has had only one token has nothing of the owner's to hold back.

@@ -8,11 +8,8 @@ public struct FileStore: Store {
         let canFit: Bool
     }
 
-    /// All writes use the same temporary file, so killed processes leave at most one behind.
-    private static let draft = "data.new"
-
     public let folder: URL
-    /// This limits the total size of the cached lists. Beyond it, lists that are rarely used are evicted first.
+    /// This limits the size of each key's cached lists. Beyond it, lists that are rarely used are evicted first.
     public let maxBytes: Int
 
     public init(_ folder: URL, maxBytes: Int = 50 << 20) {
@@ -23,6 +20,16 @@ public struct FileStore: Store {
     private var files: FileManager { .default }
 
     private func path(_ name: String) -> String { folder.appendingPathComponent(name).path }
+
+    /// All writes for one key use the same temporary file, so killed processes leave at most one behind. Another key
+    /// has another one, because its client may write at the same time.
+    private static func draft(for name: String) -> String { StorePart.tag(of: name) + "data.new" }
+
+    /// Returns the names of the items that have the same key as this one.
+    private func names(beside name: String) throws -> [String] {
+        let tag = StorePart.tag(of: name)
+        return try names().filter { StorePart.tag(of: $0) == tag }
+    }
 
     public func names() throws -> [String] {
         guard files.fileExists(atPath: folder.path) else { return [] }
@@ -39,7 +46,7 @@ public struct FileStore: Store {
 
     public func write(_ data: Data, to name: String) throws {
         try replace(name, by: data)
-        if Layers.list(of: name) != nil { try trim() }
+        if Layers.list(of: name) != nil { try trim(beside: name) }
     }
 
     /// Throws ``Full`` instead of evicting lists, so that the client can choose: only the client knows which lists are
@@ -56,8 +63,8 @@ public struct FileStore: Store {
             values.isExcludedFromBackup = true  // An outbox that is restored from a backup would be sent again.
             try folder.setResourceValues(values)
         #endif
-        let draft = folder.appendingPathComponent(Self.draft)
-        defer { try? delete(Self.draft) }  // After a failure the temporary file could fill the disk.
+        let draft = folder.appendingPathComponent(Self.draft(for: name))
+        defer { try? delete(Self.draft(for: name)) }  // After a failure the temporary file could fill the disk.
         try data.write(to: draft)
         let file = try FileHandle(forWritingTo: draft)
         defer { try? file.close() }
@@ -66,7 +73,8 @@ public struct FileStore: Store {
     }
 
     public func delete(_ name: String) throws {
-        if name == OutboxStore.metaName { try delete(Self.draft) }  // A logout must leave no data behind.
+        // A logout must leave no data behind.
+        if name == StorePart.tag(of: name) + OutboxStore.metaName { try delete(Self.draft(for: name)) }
         if files.fileExists(atPath: path(name)) { try files.removeItem(atPath: path(name)) }
     }
 
@@ -75,8 +83,8 @@ public struct FileStore: Store {
     }
 
     /// Keeps the lists with the highest eviction scores that fit, and deletes all items of the others.
-    private func trim() throws {
-        let groups = Dictionary(grouping: try names(), by: Layers.list(of:)).filter { $0.key != nil }.values
+    private func trim(beside name: String) throws {
+        let groups = Dictionary(grouping: try names(beside: name), by: Layers.list(of:)).filter { $0.key != nil }.values
         let lists = try groups.map { (items: $0.sorted(), size: try $0.map(size(of:)).reduce(0, +)) }
         guard lists.map(\.size).reduce(0, +) > maxBytes else { return }
         let scored = try lists.map { (list: $0, score: try evictionScore(of: $0.items)) }
@@ -103,7 +111,7 @@ public struct FileStore: Store {
         guard let list = Layers.list(of: name), !name.hasSuffix(ListUsage.suffix) else { return }
         var own = bytes
         var others = 0
-        for item in try names() where item != name {
+        for item in try names(beside: name) where item != name {
             // A new base layer replaces all layers of its list, so those do not count.
             guard let owner = Layers.list(of: item), owner != name else { continue }
             let size = try size(of: item)

@@ -82,8 +82,7 @@ final class Holds: Rider {
         if hasUser { pollBackoff.reset() }
         for key in keys {
             if hasUser { key.needsUser = true }
-            let isHeldBack = !links.account.isNobody && key.holders.contains { $0.user != nil }
-            guard key.needsUser && !hasUser && !isHeldBack else { continue }
+            guard key.needsUser && !hasUser else { continue }
             key.sent = nil
             key.show(key.state.subject, Self.loggedOut)
         }

@@ -2,7 +2,6 @@ import Foundation
 
 /// Tells the users of a device apart, by the rule in "Keep users apart" of clients/README.md.
 struct Identity: Equatable, Sendable {
-    private static let usualID = #"^(user\.id|(.*[/:-])?(sub|uid|oid|user|user[_-]?id|nameid|nameidentifier))$"#
     private static let perToken = ["exp", "iat", "nbf", "jti"]
     private static let maxDepth = 8
     private static let conflict: Int64 = -1  // This digest equals that of no value.
@@ -35,10 +34,8 @@ struct Identity: Equatable, Sendable {
         claims = (try? stored["claims"]?.fields())?.mapValues { $0.integer ?? Self.conflict }
     }
 
-    var isUnknown: Bool { user == nil && usual.isEmpty }
-
     /// Nothing tells this identity from another.
-    var isBlank: Bool { isUnknown && claims == nil }
+    var isBlank: Bool { user == nil && sub == nil && claims == nil }
 
     var fields: JSON.Fields {
         let names: JSON.Fields = [("user", user), ("sub", sub)].map {
@@ -59,13 +56,10 @@ struct Identity: Equatable, Sendable {
             return (holding(user, in: newer.kept).isEmpty ? agree(kept + newer.kept) : nil) ?? (user == newer.user)
         }
         if !kept.isEmpty && newer.claims != nil { return agree(kept) == true }
-        if let user, claims == nil, newer.claims != nil {
-            // An earlier release has stored only the name. If that is an integer, any claim may hold it by chance.
-            let isInteger = user.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
-            let names = isInteger && sub == nil ? newer.usual : []
-            if newer.holding(user, in: names.isEmpty ? Array(theirs.keys) : names).isEmpty { return false }
-        }
-        return agree(newer.kept) ?? claim.flatMap { agree([$0]) } ?? agree(usual) ?? true
+        // An earlier release has stored only the name, so any claim may be the one that holds it.
+        let isOnlyName = user != nil && claims == nil
+        if isOnlyName && newer.claims != nil && newer.holding(user, in: Array(theirs.keys)).isEmpty { return false }
+        return agree(newer.kept) ?? agree([claim ?? "sub"]) ?? true
     }
 
     /// Adds what another identity of the same person knows. Only a token that a node has named replaces earlier claims.
@@ -85,17 +79,11 @@ struct Identity: Equatable, Sendable {
     /// Keeps the claim that a node has named for another user, because it also tells the next users apart.
     mutating func inheritClaim(from other: Identity) { claim = claim ?? other.claim }
 
-    private var digests: [String: Int64] { claims ?? sub.map { ["sub": Self.digest($0)] } ?? [:] }
+    var digests: [String: Int64] { claims ?? sub.map { ["sub": Self.digest($0)] } ?? [:] }
 
     /// A user whom a node has named has several kept claims only if nothing says which one counts.
-    private var kept: [String] {
+    var kept: [String] {
         holding(user, in: [claim ?? "sub", "sub"]).first.map { [$0] } ?? holding(user, in: Array(digests.keys))
-    }
-
-    /// The claim `id` counts only if there is no other usual one, because it may name the token.
-    private var usual: [String] {
-        let names = digests.keys.filter { $0.lowercased().range(of: Self.usualID, options: .regularExpression) != nil }
-        return names.isEmpty && digests["id"] != nil ? ["id"] : names
     }
 
     private func holding(_ name: [UInt8]?, in names: [String]) -> [String] {

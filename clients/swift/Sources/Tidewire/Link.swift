@@ -375,7 +375,7 @@ final class Link {
         if op["auth"]?.string == "required" {
             throw TidewireError(.unauthenticated, "the node needs a token: pass one")
         }
-        account.connectedAsNobody()
+        account.connectedAsNobody(hasCookie: op["user"]?.string?.isEmpty == false)
         open()
     }
 

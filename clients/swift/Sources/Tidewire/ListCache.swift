@@ -165,8 +165,9 @@ final class ListCache {
     }
 
     private func put(_ data: Data, at name: String) throws {
-        guard let files = store as? FileStore else { return try store.write(data, to: name) }
-        try files.writeIfFits(data, to: name)
+        let part = store as? StorePart ?? StorePart(store, key: nil)
+        guard let files = part.store as? FileStore else { return try store.write(data, to: name) }
+        try files.writeIfFits(data, to: part.tagged(name))
     }
 
     private func write(_ usage: ListUsage) {

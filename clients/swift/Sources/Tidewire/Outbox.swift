@@ -42,6 +42,7 @@ final class Outbox: Rider {
     // The next load skips these keys. It is nil once all entries are loaded.
     private var known: Set<OutboxEntry.Key>? = []
     private var number: Int?  // This is the sequence number in the newest key.
+    private var loadGeneration = 0  // This counter rises whenever the loads under way become outdated.
     private var loadFailure: TidewireError?
     private var backoff = Backoff(from: 0.1, to: 5)
     private var expiry: Alarm?
@@ -101,6 +102,19 @@ final class Outbox: Rider {
         }
     }
 
+    /// Is called when older entries move into the store, or the client stops using the store. In the latter case only
+    /// this client's publishes go on, in memory.
+    func reload() {
+        if !userStore.exists {
+            entries.removeAll(where: \.isLoaded)
+            refusals.unload()
+            for key in entries.map(\.key) { userStore.note { try? $0.discard(key) } }
+        }
+        known = (known ?? []).union(entries.map(\.key) + refusals.keys)
+        loadGeneration += 1
+        start()
+    }
+
     /// Runs a job after the first attempt to load, and after the writes that are queued by then.
     func whenReady(_ job: @escaping Engine.Job) {
         if calls == nil { userStore.whenIdle(job) } else { calls?.append(job) }
@@ -110,8 +124,8 @@ final class Outbox: Rider {
         guard !isOver else { return }
         userStore.useForOutbox {
             try $0.loadEntries()
-        } then: { [self] result in
-            guard !isOver else { return }
+        } then: { [self, loadGeneration] result in
+            guard !isOver, loadGeneration == self.loadGeneration else { return }
             var failure = result.failure
             if case .success(let found) = result {
                 number = max(number ?? 0, found?.lastNumber ?? 0)

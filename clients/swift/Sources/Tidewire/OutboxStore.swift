@@ -35,6 +35,10 @@ final class OutboxStore: @unchecked Sendable {
 
     var needsRepair: Bool { isMetaDirty || !dirty.isEmpty || lists.needsRepair }
 
+    static func meta(naming owner: Identity) -> Data {
+        Data(JSON.object([("format", "\(format)")] + owner.fields).utf8)
+    }
+
     func readMeta() throws -> Meta {
         guard let data = try retryOnce({ try store.read(Self.metaName) }) else { return .missing }
         guard let meta = try? Op(JSON(ArraySlice(data))), let format = meta["format"]?.integer else { return .broken }
@@ -185,7 +189,7 @@ final class OutboxStore: @unchecked Sendable {
             // The entries become dirty even if `meta` existed: the store may be wiped right now, and once `meta` is
             // written again, nothing shows that the entries are gone.
             dirty.formUnion(expected.keys)
-            try put(Data(JSON.object([("format", "\(Self.format)")] + owner.fields).utf8), at: Self.metaName)
+            try put(Self.meta(naming: owner), at: Self.metaName)
         }
         isMetaDirty = false
     }

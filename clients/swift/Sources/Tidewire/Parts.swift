@@ -21,7 +21,7 @@ final class Parts {
     private var afterPause: [Engine.Job] = []
     private var afterLastSends: [Engine.Job]?  // It exists while a close sends what has waited for subscriptions.
 
-    init(settings: Settings, store: (any Store)?) {
+    init(settings: Settings, store: StorePart?) {
         userStore = UserStore(store, report: settings.report)
         account = Account(settings, userStore)
         links = Links(settings, account)
@@ -35,6 +35,7 @@ final class Parts {
             self?.holds.learned(earlier: earlier, isFinal: isFinal)
             if isFinal { self?.outbox.admitHeldBack() }
         }
+        account.reload = { [weak self] in self?.reload() }
         account.verify = { [weak self] in self?.links.verify() }
         links.limited = { [weak self] in self?.outbox.limited($0, isTemporary: $1) }
         links.permitted = { [weak self] in self?.holds.retry() }
@@ -96,6 +97,14 @@ final class Parts {
             lists.each { $0.storeOpened() }
         }
         outbox.start()
+    }
+
+    private func reload() {
+        lists.each { feed in
+            feed.clear()
+            feed.load()
+        }
+        outbox.reload()
     }
 
     private func replaceOutbox() {
@@ -218,10 +227,10 @@ final class Parts {
 @Engine
 final class LazyParts {
     private let settings: Settings
-    private let store: (any Store)?
+    private let store: StorePart?
     private(set) lazy var parts = Parts(settings: settings, store: store)
 
-    nonisolated init(settings: Settings, store: (any Store)?) {
+    nonisolated init(settings: Settings, store: StorePart?) {
         self.settings = settings
         self.store = store
     }

@@ -11,6 +11,8 @@ final class Refusals {
 
     var all: [Refused] { entries.compactMap(\.refused) }
 
+    var keys: [OutboxEntry.Key] { entries.map(\.key) }
+
     /// Adds an entry. An app may never dismiss any, so the oldest are dropped at the limits.
     func add(_ entry: OutboxEntry) {
         entries.insert(entry, at: entries.lastIndex { $0.key < entry.key }.map { $0 + 1 } ?? 0)

@@ -1,7 +1,7 @@
 import Foundation
 
-/// A persistent key-value store for one user of one cluster. Only one client uses it at a time. The client makes one
-/// call at a time, and never on the main thread.
+/// A persistent key-value store. Each `storeKey` has its own names in it, which only one client uses at a time. A
+/// client makes one call at a time, and never on the main thread.
 ///
 /// Names consist of letters, digits and `-`. A store may evict items whose names begin with `list-`, and no others.
 public protocol Store: Sendable {

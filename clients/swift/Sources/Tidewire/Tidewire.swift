@@ -15,16 +15,17 @@ public final class Tidewire: Sendable {
     ///
     /// - Parameters:
     ///   - nodes: Addresses such as `wss://live.example.com/ws`.
-    ///   - store: With it, lists and publishes outlive the process. It belongs to the first user whom a token names.
+    ///   - store: With it, lists and publishes outlive the process. If users log in, it needs a `storeKey`.
+    ///   - storeKey: The user's id. Each key has its own part of the store.
     ///   - transport: How it reaches the nodes.
     ///   - inOrder: It tries the nodes in their order, not in a random one.
     ///   - maxBackoff: The most seconds between two attempts to connect.
     ///   - replies: The subject under which the backend answers this user's requests, such as `/replies/anna`.
     ///   - token: It is called for each connection, before a token expires, and at once if there is a store.
     public init(
-        _ nodes: [String], store: (any Store)? = nil, transport: any Transport = URLSessionTransport(),
-        inOrder: Bool = false, maxBackoff: TimeInterval = 20, replies: String? = nil,
-        token: (@Sendable () async throws -> String?)? = nil
+        _ nodes: [String], store: (any Store)? = nil, storeKey: String? = nil,
+        transport: any Transport = URLSessionTransport(), inOrder: Bool = false, maxBackoff: TimeInterval = 20,
+        replies: String? = nil, token: (@Sendable () async throws -> String?)? = nil
     ) throws(TidewireError) {
         let urls = nodes.compactMap { URL(string: $0) }.filter { $0.scheme == "ws" || $0.scheme == "wss" }
         guard !urls.isEmpty, urls.count == nodes.count else {
@@ -33,11 +34,13 @@ public final class Tidewire: Sendable {
         if let replies, !replies.hasPrefix("/") || Subject(replies).isPattern {
             throw TidewireError(.badRequest, "name a subject such as /replies/anna, not \(replies)")
         }
+        let part = store.map { StorePart($0, key: storeKey == "" ? nil : storeKey) }
+        if token != nil && part != nil && part?.key == nil { throw TidewireError(.badRequest, StorePart.needsKey) }
         replyStem = replies
         let settings = Settings(
             nodes: urls, inOrder: inOrder, maxBackoff: maxBackoff, token: token, transport: transport,
             report: { [reports] in reports.send($0) })
-        lazyParts = LazyParts(settings: settings, store: store)
+        lazyParts = LazyParts(settings: settings, store: part)
         post { _ in }  // sends what an earlier process has left
     }
 
@@ -229,7 +232,7 @@ public final class Tidewire: Sendable {
     /// the answers to publishes, whose calls throw: await them first.
     public func close() async { _ = await close(wiping: false) }
 
-    /// Closes the client, empties its lists, and deletes everything in the store, also the publishes that wait.
+    /// Closes the client, empties its lists, and deletes all that its key has stored, also the publishes that wait.
     ///
     /// Throws `storage` if the store fails: call it again. Throws `other_user`, and deletes nothing, if the store is
     /// not the current user's.

@@ -1,6 +1,6 @@
 import Foundation
 
-/// Serializes all access to the app's ``Store``. Jobs run on a background queue, and their results reach the engine in
+/// Serializes all access to one ``StorePart``. Jobs run on a background queue, and their results reach the engine in
 /// the same order.
 @Engine
 final class UserStore {
@@ -11,6 +11,10 @@ final class UserStore {
     var isOpen = false
     /// The outbox also finishes its work with the store while ``Account/awaitsNode``.
     var isOpenToOutbox = false
+    /// The client has a store, and has not stopped using it.
+    var exists: Bool
+    let hasKey: Bool
+    let move: KeylessMove?
 
     private let outboxStore: OutboxStore?
     private let queue = DispatchQueue(label: "Tidewire.Store")
@@ -18,12 +22,14 @@ final class UserStore {
     private var repairing: Alarm?
     private var backoff = Backoff(from: 0.25, to: 10)
 
-    init(_ store: (any Store)?, report: @escaping @Engine @Sendable (TidewireError) -> Void) {
-        outboxStore = store.map(OutboxStore.init)
+    init(_ part: StorePart?, report: @escaping @Engine @Sendable (TidewireError) -> Void) {
+        outboxStore = part.map(OutboxStore.init)
+        (exists, hasKey, move) = (part != nil, part?.key != nil, part.map(KeylessMove.init))
         self.report = report
     }
 
-    var exists: Bool { outboxStore != nil }
+    /// Makes the next job begin with the move of what a user has stored without a key.
+    func scheduleMove(for user: Identity) { queue.async { [move] in move?.due = user } }
 
     /// Runs a job after the earlier ones. If there is no store or it is not open, the job is skipped and the result is
     /// nil.
@@ -41,8 +47,9 @@ final class UserStore {
     /// Runs a job even if the store is not open. A failure is also reported to the app, unless the previous job failed
     /// in the same way.
     func run<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
-        queue.async { [self, outboxStore] in
-            let result = Result { try outboxStore.map(job) }.mapError(TidewireError.init(ofStore:))
+        queue.async { [self, move, outboxStore = exists ? outboxStore : nil] in
+            let result = Result { try outboxStore.flatMap { try move?.finish() == true ? job($0) : nil } }
+                .mapError(TidewireError.init(ofStore:))
             let needsRepair = outboxStore?.needsRepair == true
             Engine.post { [self] in
                 if let error = result.failure, error != lastFailure { report(error) }
@@ -53,7 +60,7 @@ final class UserStore {
         }
     }
 
-    /// Runs a job that only changes memory, on the store's queue.
+    /// Runs a job on the store's queue, even if the client has stopped using the store.
     func note(_ job: @escaping @Sendable (OutboxStore) -> Void) {
         if let outboxStore { queue.async { job(outboxStore) } }
     }

@@ -5,7 +5,7 @@ import Tidewire
 struct Command: Decodable {
     struct Options: Decodable {
         var nodes, tokens: [String]?
-        var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies, after: String?
+        var ca, filter, order, text, b64, mid, ack, tokenFile, list, replies, after, key: String?
         var storeBytes, backoffMs, conflateMs, expiresMs, replyMs, limit, history, last, since, sinceMs: Int?
         var resume: [[Int64]]?
         var left, deaf, faulty, brief, wait, latest: Bool?
@@ -70,7 +70,12 @@ final class Driver {
         let (name, subject, o) = (command.name, command.subject, command.options)
         let conflate = TimeInterval(o.conflateMs ?? 0) / 1000
         switch command.do {
-        case "client": try connect(o, directory: raw["store"] as? String)
+        case "client":
+            do {
+                try connect(o, directory: raw["store"] as? String)
+            } catch {
+                say("client", "refused", fields(of: error))
+            }
         case "errors": listen()
         case "list":
             let order = Order(rawValue: o.order ?? "") ?? .key
@@ -204,7 +209,7 @@ final class Driver {
         faulty = o.faulty == true ? files.map(FaultyStore.init) : nil
         faulty?.obey(o.faults ?? Faults())
         client = try Tidewire(
-            o.nodes ?? [], store: faulty ?? files,
+            o.nodes ?? [], store: faulty ?? files, storeKey: o.key,
             transport: transport, inOrder: true, maxBackoff: TimeInterval(o.backoffMs ?? 0) / 1000,
             replies: o.replies, token: tokens.isEmpty && o.tokenFile == nil ? nil : token)
         client.onWarning { say("warnings", "next", ["text": quote($0)]) }
@@ -217,16 +222,16 @@ final class Driver {
     }
 
     private func nextToken(file: String?) async throws -> String? {
-        if let file {
-            let token = try String(contentsOfFile: file, encoding: .utf8).trimmingCharacters(in: .newlines)
-            if token == "throw" { throw CancellationError() }  // easily taken for the client's own
-            if token == "hang" {
-                say("token", "hangs")
-                await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }  // It ignores cancellation.
-            }
-            return token.isEmpty ? nil : token
+        let written = try file.map { try String(contentsOfFile: $0, encoding: .utf8) }
+        let token = written?.trimmingCharacters(in: .newlines) ?? (tokens.count > 1 ? tokens.removeFirst() : tokens[0])
+        if token == "throw" { throw CancellationError() }  // easily taken for the client's own
+        if token == "hang" {
+            say("token", "hangs")
+            await withUnsafeContinuation { (_: UnsafeContinuation<Void, Never>) in }  // It ignores cancellation.
         }
-        return tokens.count > 1 ? tokens.removeFirst() : tokens.first
+        guard token.hasPrefix("slow:") else { return token.isEmpty ? nil : token }
+        try await Task.sleep(nanoseconds: 1_000_000_000)
+        return String(token.dropFirst(5))
     }
 
     private func pending() async -> [Pending] {

@@ -1,0 +1,132 @@
+import Foundation
+
+/// Moves what was stored without a key into the part of its owner's key.
+///
+/// 1. The item `moving` is written first and deleted last. While it exists, only its key continues, so a crash loses
+///    nothing.
+/// 2. Each item is copied before it is deleted, and no copy replaces an item of the key.
+/// 3. The store is not used until the move has ended, because a copy must not be sent while its original exists.
+/// 4. It is only used on the queue of ``UserStore``, apart from ``plan(for:partOwner:)``.
+final class KeylessMove: @unchecked Sendable {
+    // This item of the keyless part has the tag of the key to which that part is being moved.
+    private static let marker = "moving"
+    private static let meta = OutboxStore.metaName
+    // The id of a moved outbox entry begins with this, so that it sorts before the key's own entries and equals none.
+    private static let moved = "000000000000-"
+    // Clients with different keys may share a store, and only one of them may take the items.
+    private static let lock = NSLock()
+
+    /// The next call of ``finish()`` moves what belongs to this user.
+    var due: Identity?
+
+    private let part: StorePart
+    private let keyless: StorePart
+    private var failingSince: [String: TimeInterval] = [:]  // Reading each of these items has failed since this time.
+    private var isUsable: Bool?  // It is nil until the first move has ended.
+    // The keyless part has this owner, and nothing has shown yet who that is. Only the first move writes it on the
+    // queue, so the engine may use it afterwards.
+    private var waiting: Identity?
+
+    init(to part: StorePart) {
+        self.part = part
+        keyless = StorePart(part.store, key: nil)
+    }
+
+    /// Runs the move that is due. Returns false if the client has no key, and the keyless part is a user's.
+    func finish() throws -> Bool {
+        guard let user = due else { return isUsable == true }
+        if part.key == nil {
+            isUsable = try read(Self.marker) == nil && owner(of: keyless)?.isBlank != false
+        } else {
+            let owner = try items().isEmpty ? nil : Self.lock.withLock { try move(for: user) }
+            if isUsable == nil { waiting = owner }
+            isUsable = true
+        }
+        due = nil
+        return isUsable == true
+    }
+
+    /// Returns whether a token or a node has just shown a user to be the owner. Call it after the first move.
+    @Engine func plan(for user: Identity, partOwner: Identity) -> Bool {
+        guard let owner = waiting, belongsToKey(owner, user, partOwner) else { return false }
+        waiting = nil
+        return true
+    }
+
+    /// Returns the owner of the keyless part if a later token or answer could still start the move.
+    private func move(for user: Identity) throws -> Identity? {
+        let (marker, tag) = (try read(Self.marker), Data(part.tag.utf8))
+        guard marker == nil || marker == tag, let owner = try owner(of: keyless) else { return nil }
+        let present = Set(try retryOnce(part.names))
+        let partOwner = try self.owner(of: part) ?? Identity()
+        let hasOwner = owner.user != nil || !owner.digests.isEmpty
+        if marker == nil {
+            // Items without an owner go only to a new key, because a client without a login may go on writing them.
+            if !hasOwner && present.contains(Self.meta) { return nil }
+            if hasOwner && !belongsToKey(owner, user, partOwner) { return owner }
+            try put(tag, at: Self.marker, in: keyless)
+        }
+        if hasOwner && partOwner.isBlank { try put(OutboxStore.meta(naming: owner), at: Self.meta, in: part) }
+        try delete(Self.meta)
+        let names = try items().filter { $0 != Self.marker }
+        // The lists go last, because they are dropped if the store is full.
+        let ordered = names.filter { !Self.isList($0) } + names.filter(Self.isList)
+        if try ordered.filter({ try !moveItem($0, present: present) }).isEmpty { try delete(Self.marker) }
+        return nil
+    }
+
+    /// It is not enough that nothing tells the users apart: the key, a node or the token must show the same one.
+    private func belongsToKey(_ owner: Identity, _ user: Identity, _ partOwner: Identity) -> Bool {
+        guard owner.isSame(as: user), owner.isSame(as: partOwner) else { return false }
+        let id = owner.user ?? owner.sub
+        if part.key.map({ Array($0.utf8) }) == id { return true }
+        if user.user != nil && (owner.user != nil || user.user == id) { return true }
+        let names = [owner.kept, user.kept, owner.user == nil ? Array(owner.digests.keys) : []].first { !$0.isEmpty }
+        return names?.allSatisfy { owner.digests[$0] == user.digests[$0] } == true
+    }
+
+    /// Returns false if the item is damaged. It then stays with the marker, and the next client tries again.
+    private func moveItem(_ name: String, present: Set<String>) throws -> Bool {
+        let prefix = OutboxEntry.Key.prefixes.first(where: name.hasPrefix)
+        let copy = prefix.map { $0 + Self.moved + name.dropFirst($0.count) } ?? name
+        let data: Data?
+        do {
+            data = try read(name)
+        } catch {
+            let since = failingSince[name] ?? uptime()
+            failingSince[name] = since
+            if uptime() - since < 5 { throw error }
+            return false
+        }
+        if let data, !present.contains(copy) { try put(data, at: copy, in: part) }
+        try delete(name)
+        return true
+    }
+
+    /// A full store gets room from the old lists, because those can be downloaded again.
+    private func put(_ data: Data, at name: String, in target: StorePart) throws {
+        if (try? retryOnce { try target.write(data, to: name) }) != nil { return }
+        try items().filter(Self.isList).forEach(keyless.delete)
+        if !Self.isList(name) { try target.write(data, to: name) }
+    }
+
+    /// Returns nil if the owner is corrupt or of a newer format.
+    private func owner(of store: StorePart) throws -> Identity? {
+        switch try OutboxStore(store).readMeta() {
+        case .missing: Identity()
+        case .owned(let owner): owner
+        case .broken, .newer: nil
+        }
+    }
+
+    private func read(_ name: String) throws -> Data? { try retryOnce { try keyless.read(name) } }
+
+    private func delete(_ name: String) throws { try retryOnce { try keyless.delete(name) } }
+
+    private func items() throws -> [String] {
+        let prefixes = OutboxEntry.Key.prefixes + ["list-", "unowned-", Self.meta, Self.marker]
+        return try retryOnce(keyless.names).filter { prefixes.contains(where: $0.hasPrefix) }.sorted()
+    }
+
+    private static func isList(_ name: String) -> Bool { Layers.list(of: name) != nil }
+}
