@@ -1,7 +1,7 @@
 /// Live lists from Kafka topics: at once, offline too, and exact after any break.
 ///
 /// ```dart
-/// final live = Tidewire(['wss://live.example.com/ws'], token: fetchToken, store: FileStore(folder));
+/// final live = Tidewire(['wss://live.example.com/ws'], token: fetchToken, store: FileStore(folder), storeKey: userId);
 /// live.list('/orders/anna/*').listen((orders) => show(orders.records.values));
 /// ```
 library;

@@ -49,7 +49,11 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
   final filter = o['filter'] as String?, conflate = Duration(milliseconds: o['conflate_ms'] as int? ?? 0);
   switch (verb) {
     case 'client':
-      client = connect(o);
+      try {
+        client = connect(o);
+      } on ArgumentError catch (error) {
+        return say('client', 'refused', {'message': '$error'});
+      }
       if (o['deaf'] != true) listen();
     case 'errors':
       listen();
@@ -200,8 +204,8 @@ Compare compare(Json o) => Compare(
   startsWith: o['startsWith'] as String?,
 );
 
-FutureOr<String> readToken(String file) {
-  final token = File(file).readAsStringSync().trim();
+FutureOr<String> playToken(String token) {
+  if (token.startsWith('slow:')) return Future.delayed(const Duration(seconds: 1), () => token.substring(5));
   if (token == 'hang') {
     say('token', 'hangs');
     return Completer<String>().future;
@@ -220,12 +224,15 @@ void listen() => client.errors.listen((error) => say('client', 'error', failure(
 
 Tidewire connect(Json o) {
   final tokens = List<String>.from(o['tokens'] as List<Object?>? ?? []);
-  String token() => tokens.length > 1 ? tokens.removeAt(0) : tokens.first;
+  final file = o['token_file'] as String?;
+  String listed() => tokens.length > 1 ? tokens.removeAt(0) : tokens.first;
+  FutureOr<String> token() => playToken(file == null ? listed() : File(file).readAsStringSync().trim());
   final ca = o['ca'] as String?, folder = o['store'] as String?;
   return Tidewire(
     List.from(o['nodes'] as List<Object?>),
-    token: o['token_file'] != null ? () => readToken(o['token_file'] as String) : (tokens.isEmpty ? null : token),
+    token: file == null && tokens.isEmpty ? null : token,
     store: folder == null ? null : openStore(folder, o),
+    storeKey: o['key'] as String?,
     transport: ca == null ? null : IoTransport(HttpClient(context: SecurityContext()..setTrustedCertificates(ca))),
     replies: o['replies'] as String?,
     inOrder: true,

@@ -16,8 +16,10 @@ Future<void> main(List<String> arguments) async {
   void offerAgain(List<Refused> refused) => refused.forEach(stderr.writeln);
   const order = {'item': 'kettle', 'state': 'open'};
 
+  const userId = 'anna';
+
   // The README begins here.
-  final live = Tidewire([node], token: fetchToken, store: FileStore(directory));
+  final live = Tidewire([node], token: fetchToken, store: FileStore(directory), storeKey: userId);
 
   final orders = live.list('/orders/anna/*', filter: 'state=open', limit: 30); // a Stream<Snapshot>
   orders.listen((snapshot) => show(snapshot.records.values));

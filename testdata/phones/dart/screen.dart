@@ -9,7 +9,7 @@ Tidewire connect() {
   // supportDirectory is path_provider's (await getApplicationSupportDirectory()).path.
   final store = FileStore('$supportDirectory/tidewire/$user'); // keep it out of backups
   // The system may start the app in the background. The first handle ends this pause.
-  return Tidewire(['wss://live.example.com/ws'], token: fetchToken, store: store)..pause();
+  return Tidewire(['wss://live.example.com/ws'], token: fetchToken, store: store, storeKey: user)..pause();
 }
 
 // Put it above your navigation, as in runApp(Root(live, child: const App())). Give it a new key for each client.

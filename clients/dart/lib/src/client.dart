@@ -26,6 +26,7 @@ import 'reply.dart';
 import 'scrollback.dart';
 import 'snapshot.dart';
 import 'store.dart';
+import 'store_part.dart';
 import 'transport.dart';
 import 'user_store.dart';
 import 'warnings.dart';
@@ -36,9 +37,9 @@ final class Tidewire {
   ///
   /// [nodes] are addresses such as `wss://live.example.com/ws`. The client starts with any of them, or with the first
   /// if [inOrder]. It waits at most [maxBackoff] between attempts. It calls [token] for each connection, and before a
-  /// token expires. With a [store], lists and publishes outlive the process. The store belongs to the first user whom
-  /// a token names: with the token of another one, nothing of it is sent, shown or deleted. A [request] needs
-  /// [replies], the subject under which the backend answers this user, such as `subjectOf('replies', user)`.
+  /// token expires. With a [store], lists and publishes outlive the process. If users log in, it needs their id as the
+  /// [storeKey]. Each key has its own part of the store. A [request] needs [replies], the subject under which the
+  /// backend answers this user, such as `subjectOf('replies', user)`.
   ///
   /// [onWarning] hears once of each thing that a node accepts but takes for a mistake, such as a filter that can match
   /// nothing. By default warnings are printed.
@@ -46,6 +47,7 @@ final class Tidewire {
     List<String> nodes, {
     FutureOr<String?> Function()? token,
     Store? store,
+    String? storeKey,
     String? replies,
     Transport? transport,
     bool inOrder = false,
@@ -60,19 +62,21 @@ final class Tidewire {
     if (replies != null && (!replies.startsWith('/') || replies.endsWith('/*'))) {
       throw ArgumentError.value(replies, 'replies', 'Name a subject such as /replies/anna');
     }
-    _login = Login(token, (earlier, {required isFinal}) {
+    if (token != null && store != null && _orNull(storeKey) == null) throw ArgumentError(needsKey);
+    _login = Login(token, onCookie: () => _userStore.leaveIfKeyless(), (earlier, {required isFinal}) {
       _holds.learned(earlier, isFinal: isFinal);
       _userStore.checkOwner(isOther: earlier != null, isFinal: isFinal);
       if (isFinal) _outbox.admitHeldBack();
       _outbox.noteAuthor();
     });
     _userStore = UserStore(
-      store,
+      store == null ? null : StorePart(store, _orNull(storeKey)),
       _login,
       report: _report,
       onSwitch: _switchUser,
       onLock: _replaceOutbox,
       onClaim: () => _outbox.notePossibleLoss(),
+      onReload: _reload,
     );
     final Settings settings = (
       nodes: urls,
@@ -141,6 +145,12 @@ final class Tidewire {
     _lists.restart(_listCache = ListCache(_userStore));
     if (mustReconnect) _links.restart();
     _outbox.noteSwitch(_listCache);
+  }
+
+  void _reload() {
+    if (_isClosed) return;
+    _outbox.reload();
+    _switchUser(mustReconnect: false);
   }
 
   void _replaceOutbox() {
@@ -445,7 +455,7 @@ final class Tidewire {
   /// the answers to publishes, whose calls fail: await them first.
   Future<void> close() => _end(wipe: false);
 
-  /// Closes the client, empties its lists, and deletes everything in the store, also publishes that wait.
+  /// Closes the client, empties its lists, and deletes all that its key has stored, also publishes that wait.
   ///
   /// Fails with a [TidewireException] if the store does, or belongs to another user. It may be called again.
   Future<void> logout() => noteLogout(_store, _end(wipe: true));
@@ -485,7 +495,7 @@ final class Tidewire {
     }
   }
 
-  static String? _orNull(String? filter) => filter == '' ? null : filter;
+  static String? _orNull(String? text) => text == '' ? null : text;
 }
 
 /// A reason for a client to be connected, such as a screen that is shown or a worker that runs.

@@ -5,6 +5,7 @@ import 'dart:math';
 
 import 'list_usage.dart';
 import 'store.dart';
+import 'store_part.dart';
 import 'stored_list.dart';
 import 'user_store.dart';
 
@@ -16,14 +17,15 @@ final class FileStore implements Store {
 
   final String folder;
 
-  /// This limits the total size of the cached lists. One-off searches and lists that were used long ago are evicted
+  /// This limits the size of each key's cached lists. One-off searches and lists that were used long ago are evicted
   /// first.
   final int maxBytes;
 
   File _file(String name) => File('$folder/$name');
 
-  /// All writes use the same temporary file, so killed processes leave at most one behind.
-  File get _draft => _file('text.new');
+  /// All writes for one key use the same temporary file, so killed processes leave at most one behind. Another key has
+  /// another one, because its client may write at the same time.
+  File _draft(String name) => _file('${tagOf(name)}text.new');
 
   List<File> get _files => [if (Directory(folder).existsSync()) ...Directory(folder).listSync().whereType<File>()];
 
@@ -51,19 +53,19 @@ final class FileStore implements Store {
   @override
   Future<void> write(String name, String text) => Isolate.run(() {
     try {
-      _draft
+      _draft(name)
         ..createSync(recursive: true)
         ..writeAsStringSync(text, flush: true)
         ..renameSync(_file(name).path);
     } finally {
-      _remove(_draft); // A partial file would keep a full disk full.
+      _remove(_draft(name)); // A partial file would keep a full disk full.
     }
     if (listOf(name) case final list?) _trim(list);
   });
 
   @override
   Future<void> delete(String name) => Isolate.run(() {
-    if (name == metaName) _remove(_draft); // A logout must leave no data behind.
+    if (name == '${tagOf(name)}$metaName') _remove(_draft(name)); // A logout must leave no data behind.
     _remove(_file(name));
   });
 
@@ -74,7 +76,7 @@ final class FileStore implements Store {
   /// Keeps the lists with the highest eviction scores that fit, and deletes all items of the others.
   void _trim(String saved) {
     final files = <String, List<File>>{};
-    for (final file in _files) {
+    for (final file in _files.where((file) => tagOf(_name(file)) == tagOf(saved))) {
       if (listOf(_name(file)) case final list?) files.putIfAbsent(list, () => []).add(file);
     }
     final sizes = files.map((list, own) => MapEntry(list, own.fold(0, (sum, file) => sum + file.lengthSync())));

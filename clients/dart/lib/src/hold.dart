@@ -132,7 +132,7 @@ final class Holds implements Rider {
   /// More is known of the user. A token may be missing only for a moment, so the holds wait for their user's next one.
   void learned(Identity? earlier, {required bool isFinal}) {
     final login = _links.settings.login;
-    _hasUser = login.hasToken && login.current.isKnown;
+    _hasUser = login.hasToken && !login.current.isBlank;
     for (final hold in [..._keys.values.expand((key) => key.holds)]) {
       final user = hold._user ?? earlier;
       hold._user = isFinal ? null : user;
@@ -144,8 +144,7 @@ final class Holds implements Rider {
     if (_hasUser) _pollBackoff.reset();
     for (final key in _keys.values) {
       key.needsUser |= _hasUser;
-      final isHeldBack = login.hasToken && key.holds.any((hold) => hold._user != null);
-      if (_hasUser || !key.needsUser || isHeldBack) continue;
+      if (_hasUser || !key.needsUser) continue;
       key
         ..sent = null
         ..show(key.full, _loggedOut);

@@ -10,8 +10,6 @@ typedef Identity = ({String? user, String? claim, String? sub, String? claims});
 
 const Identity nobody = (user: null, claim: null, sub: null, claims: null);
 
-final _usualId = RegExp(r'^(user\.id|(.*[/:-])?(sub|uid|oid|user|user[_-]?id|nameid|nameidentifier))$');
-final _integer = RegExp(r'^\d+$');
 final _textOrNumber = RegExp(r'"(?:[^"\\]|\\.)*"|(-?\d[\d.eE+-]*)');
 const _perToken = {'exp', 'iat', 'nbf', 'jti'};
 const _maxDepth = 8;
@@ -50,33 +48,31 @@ Map<String, String> _valuesIn(Op claims, String prefix, int depth) => {
 int _digest(String text) => text.codeUnits.fold(0, (sum, unit) => (sum * 65599 + unit) % 68719476731);
 
 extension Comparison on Identity {
-  /// Whether this identity names somebody.
-  bool get isKnown => user != null || _usual.isNotEmpty;
+  /// Nothing tells this identity from another.
+  bool get isBlank => user == null && sub == null && claims == null;
 
   /// Returns false if two users differ, or a token lacks what is kept of the user whom a node has named.
   bool mayBe(Identity newer) {
-    final (ours, theirs) = (_digests, newer._digests);
+    final (ours, theirs) = (digests, newer.digests);
     bool? agree(Iterable<String> names) {
       final shared = names.where(ours.containsKey).where(theirs.containsKey);
       return shared.isEmpty ? null : shared.every((name) => ours[name] == theirs[name]);
     }
 
     if (user != null && newer.user != null) {
-      return (_holding(user, newer._kept).isEmpty ? agree([..._kept, ...newer._kept]) : null) ?? user == newer.user;
+      return (_holding(user, newer.kept).isEmpty ? agree([...kept, ...newer.kept]) : null) ?? user == newer.user;
     }
-    if (_kept.isNotEmpty && newer.claims != null) return agree(_kept) ?? false;
-    if (user != null && claims == null && newer.claims != null) {
-      // An earlier release has stored only the name. If that is an integer, any claim may hold it by chance.
-      final onlyUsual = sub == null && _integer.hasMatch(user!) && newer._usual.isNotEmpty;
-      if (newer._holding(user, onlyUsual ? newer._usual : theirs.keys).isEmpty) return false;
-    }
-    return agree(newer._kept) ?? agree([claim].nonNulls) ?? agree(_usual) ?? true;
+    if (kept.isNotEmpty && newer.claims != null) return agree(kept) ?? false;
+    // An earlier release has stored only the name, so any claim may be the one that holds it.
+    final isOnlyName = user != null && claims == null;
+    if (isOnlyName && newer.claims != null && newer._holding(user, theirs.keys).isEmpty) return false;
+    return agree(newer.kept) ?? agree([claim ?? 'sub']) ?? true;
   }
 
   /// Returns all that is known of one user. Only a token that a node has named replaces earlier claims.
   Identity merge(Identity newer) {
     if (newer.user == null && (user != null || newer.claims == null)) return this;
-    final both = newer.user == null ? jsonEncode({...newer._digests, ..._digests}) : newer.claims ?? claims;
+    final both = newer.user == null ? jsonEncode({...newer.digests, ...digests}) : newer.claims ?? claims;
     return (user: newer.user, claim: newer.claim ?? claim, sub: newer.sub ?? sub, claims: both);
   }
 
@@ -84,27 +80,21 @@ extension Comparison on Identity {
   Identity followedBy(Identity newer) {
     final both = merge(newer);
     if (both.user != null || newer.claims == null) return both;
-    final theirs = newer._digests;
-    final digests = both._digests..updateAll((name, value) => (theirs[name] ?? value) == value ? value : _conflict);
-    return (user: null, claim: both.claim, sub: both.sub, claims: jsonEncode(digests));
+    final theirs = newer.digests;
+    final all = both.digests..updateAll((name, value) => (theirs[name] ?? value) == value ? value : _conflict);
+    return (user: null, claim: both.claim, sub: both.sub, claims: jsonEncode(all));
   }
 
-  Op get _digests => claims != null ? parseOp(claims!) : {if (sub != null) 'sub': _digest(sub!)};
+  Op get digests => claims != null ? parseOp(claims!) : {if (sub != null) 'sub': _digest(sub!)};
 
   /// A user whom a node has named has several kept claims only if nothing says which one counts.
-  Iterable<String> get _kept {
+  Iterable<String> get kept {
     final one = _holding(user, [claim, 'sub'].nonNulls).take(1);
-    return one.isEmpty ? _holding(user, _digests.keys) : one;
-  }
-
-  /// The claim `id` counts only if there is no other usual one, because it may name the token.
-  Iterable<String> get _usual {
-    final usual = _digests.keys.where((name) => _usualId.hasMatch(name.toLowerCase()));
-    return usual.isEmpty ? ['id'].where(_digests.containsKey) : usual;
+    return one.isEmpty ? _holding(user, digests.keys) : one;
   }
 
   Iterable<String> _holding(String? name, Iterable<String> names) {
-    final digests = _digests;
-    return names.where((claim) => name != null && digests[claim] == _digest(name));
+    final all = digests;
+    return names.where((claim) => name != null && all[claim] == _digest(name));
   }
 }

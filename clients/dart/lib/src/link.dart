@@ -115,12 +115,12 @@ final class Link {
 
   /// Returns whether [author] is somebody, and this connection would write as nobody.
   bool hasLost(Identity author) {
-    if (!author.isKnown) return false;
+    if (author.isBlank) return false;
     if (_token == null) return true;
     if (_user != '') return false;
     // A node may take its users from a claim that the author's tokens have never had.
     final shown = identityOf(_token);
-    return author.user != null || !shown.isKnown || shown.sub != author.sub;
+    return author.user != null || shown.isBlank || shown.sub != author.sub;
   }
 
   /// Adds a rider. If that starts a connection, a token from a call [tokenAfter] so many others serves it.
@@ -390,7 +390,7 @@ final class Link {
     }
     if (_token case final token?) return _auth(token, _open);
     if (op['auth'] == 'required') throw const TidewireException('unauthenticated', 'the node needs a token: pass one');
-    _settings.login.confirmNobody();
+    _settings.login.confirmNobody(hasCookie: (op['user'] ?? '') != '');
     _open();
   }
 

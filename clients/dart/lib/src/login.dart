@@ -9,7 +9,7 @@ import 'op.dart';
 /// Callers share the running call. One that hangs is overtaken by another, and its late answer counts only if no later
 /// call has answered: the function may have shown a login, but an old user's token must not replace a new user's.
 final class Login {
-  Login(this._function, this._onNews);
+  Login(this._function, this._onNews, {this.onCookie});
 
   /// After this time the token function is asked again.
   static const patience = Duration(seconds: 60);
@@ -22,6 +22,7 @@ final class Login {
   /// It gets the earlier user if a token seems to be another's, and whether that is final, because no node has anything
   /// to add.
   final void Function(Identity? earlier, {required bool isFinal}) _onNews;
+  final void Function()? onCookie;
   var _isNodeSilent = false; // The last node has accepted a token without naming a user, so tokens decide.
   Completer<String?>? _call; // The callers wait for it.
   var _calledAt = clock(); // This is the time of day, because timers stand still while the device sleeps.
@@ -120,8 +121,11 @@ final class Login {
     _learn(identityOf(token, answer), isFinal: true);
   }
 
-  /// A node has accepted a connection without a token.
-  void confirmNobody() => _onNews(null, isFinal: true);
+  /// A node has accepted a connection without a token, but may have named a user by a cookie.
+  void confirmNobody({required bool hasCookie}) {
+    if (hasCookie) onCookie?.call();
+    _onNews(null, isFinal: true);
+  }
 
   /// Keeps the claim that a node has named for [other], because it also tells the next users apart.
   void inheritClaim(Identity other) {

@@ -38,10 +38,7 @@ final class Outbox implements Rider, ReplyHandler {
   Outbox(this._links, ListCache listCache, this._listeners, this._heldBack, this._onChange)
     : _userStore = listCache.userStore,
       _outboxStore = OutboxStore(listCache) {
-    _userStore.runWithRetry(() async {
-      await _outboxStore.load();
-      _changed();
-    });
+    _userStore.runWithRetry(_load);
     if (_userStore.isLocked) _link.add(this); // Only a node can tell whom an opaque token names.
   }
 
@@ -63,6 +60,7 @@ final class Outbox implements Rider, ReplyHandler {
   late final _watches = Watches(_links, this);
   final _adding = <OutboxEntry>{}; // These entries are not stored yet.
   var _connectionGeneration = 0; // This counter rises whenever a connection ends.
+  var _reloads = 0; // So many calls of reload have not had their turn yet.
   var _isStopped = false, _awaitsLogin = false;
   Timer? _expiring;
 
@@ -93,6 +91,26 @@ final class Outbox implements Rider, ReplyHandler {
       if (!entry.isAnswered) unanswered.add(entry.mid);
       if (!entry.isStoredAsSent && !blocked.contains(entry.subject)) yield entry;
     }
+  }
+
+  Future<void> _load() async {
+    await _outboxStore.load();
+    _changed();
+  }
+
+  /// Is called when older entries move into the store, or the client stops using the store. In the latter case only
+  /// this client's publishes go on, in memory.
+  void reload() {
+    _reloads++;
+    _userStore.despiteLock((store) async {
+      _reloads--;
+      _outboxStore.isLoaded = false;
+      if (_userStore.exists) return;
+      _outboxStore.refused.clear();
+      _outboxStore.waiting.retainWhere((entry) => entry.isOwn);
+      await Future.forEach([..._outboxStore.waiting.expand((entry) => entry.outNames)], store!.delete);
+    });
+    _userStore.runWithRetry(_load);
   }
 
   Future<Object> add(OutboxEntry entry) {
@@ -160,7 +178,7 @@ final class Outbox implements Rider, ReplyHandler {
 
   /// Records that the waiting entries have an author, if a user is logged in.
   void noteAuthor() {
-    if (!_login.hasToken || !_login.current.isKnown) return;
+    if (!_login.hasToken || _login.current.isBlank) return;
     for (final entry in _all) {
       entry.hasAuthor = true;
     }
@@ -306,6 +324,7 @@ final class Outbox implements Rider, ReplyHandler {
       }
       return _awaitLogin(_pause);
     }
+    if (_reloads > 0 || !_outboxStore.isLoaded) return; // Older entries may be about to be loaded.
     _expire();
     final subjects = <String>{};
     for (final entry in _unblocked(_outboxStore.waiting)) {

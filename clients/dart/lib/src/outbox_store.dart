@@ -24,15 +24,16 @@ final class OutboxStore {
   final waiting = <OutboxEntry>[];
   final refused = <OutboxEntry>[];
   var _number = 0; // This is the highest sequence number in an id.
-  var _isLoaded = false;
+  var isLoaded = false;
   var _possibleLosses = 0; // This counts the possible losses since the entries were last restored.
 
   UserStore get _userStore => listCache.userStore;
 
   /// Loads all entries or none, so that publishes keep their order. Only corrupt items are skipped.
   Future<void> load() async {
-    if (_isLoaded) return;
+    if (isLoaded) return;
     final names = {...await _userStore.names()};
+    final known = {...waiting.followedBy(refused).map((entry) => entry.id)};
     final found = <OutboxEntry>[];
     final broken = <String>[];
     final awaited = <String>[];
@@ -42,7 +43,7 @@ final class OutboxStore {
       final items = [...outboxPrefixes.map((prefix) => '$prefix$id').where(names.contains)];
       final number = int.tryParse(id.split('-').first) ?? 0;
       if (number > _number) _number = number;
-      if (_userStore.pendingDeletes.contains(name) || name != items.last) continue;
+      if (known.contains(id) || _userStore.pendingDeletes.contains(name) || name != items.last) continue;
       try {
         final text = await _userStore.read(name);
         _failing.remove(name);
@@ -58,12 +59,14 @@ final class OutboxStore {
       }
     }
     if (awaited.isNotEmpty) throw TidewireException('storage', 'cannot read ${awaited.first}, so publishes wait');
-    _isLoaded = true;
+    isLoaded = true;
     replaced.forEach(_userStore.discard);
     for (final entry in found..sort(_byAge)) {
       _replaceRefused(entry);
       (entry.refusal == null ? waiting : refused).add(entry);
     }
+    waiting.sort(_byAge);
+    refused.sort(_byAge);
     for (final name in broken) {
       _userStore.report(
         TidewireException('storage', 'the publish $name cannot be read: it stays in the store, unsent'),

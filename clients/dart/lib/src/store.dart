@@ -1,5 +1,5 @@
-/// A persistent key-value store for one user of one cluster. Only one client uses it at a time, and makes one call at a
-/// time.
+/// A persistent key-value store. Each `storeKey` has its own names in it, which only one client uses at a time. A
+/// client makes one call at a time.
 ///
 /// Names consist of letters, digits and `-`. A store may evict texts whose names begin with `list-`, and no others.
 abstract interface class Store {

@@ -4,11 +4,13 @@ import 'dart:convert';
 import 'backoff.dart';
 import 'exception.dart';
 import 'identity.dart';
+import 'keyless_move.dart';
 import 'login.dart';
 import 'logouts.dart';
 import 'outbox_entry.dart';
 import 'quarantine.dart';
 import 'store.dart';
+import 'store_part.dart';
 
 /// The item with this name holds the store's format and its owner.
 const metaName = 'meta';
@@ -18,10 +20,29 @@ const storeFormat = 2;
 
 const otherUser = TidewireException(
   'other_user',
-  'the store belongs to another user: give each user a store of their own, or call logout before the next one logs in',
+  "the token names another user: make a client for each user, with the user's id as storeKey",
 );
 
-/// Serializes all access to the app's [Store], and keeps other users out of it. Jobs run one at a time, and only jobs
+const newerFormat = TidewireException('storage', 'the store has the format of a later release: update the app');
+
+Identity parseMeta(String text) {
+  final meta = jsonDecode(text);
+  if (meta case {'format': final int format}) {
+    if (format > storeFormat) throw newerFormat;
+    final fields = (meta['user'], meta['claim'], meta['sub'], meta['claims']);
+    if (fields case (final String? user, final String? claim, final String? sub, final Map<String, Object?>? all)) {
+      return (user: user, claim: claim, sub: sub, claims: all == null ? null : jsonEncode(all));
+    }
+  }
+  throw const FormatException('no format and owner');
+}
+
+String metaOf(Identity owner) {
+  final meta = {'format': storeFormat, 'user': owner.user, 'claim': owner.claim, 'sub': owner.sub};
+  return jsonEncode({...meta, 'claims': jsonDecode(owner.claims ?? 'null')});
+}
+
+/// Serializes all access to one [StorePart], and keeps other users out of it. Jobs run one at a time, and only jobs
 /// may call the four methods of [Store].
 ///
 /// 1. A job runs only after the owner has been read. It fails if the store is locked, which means that the current user
@@ -33,15 +54,20 @@ const otherUser = TidewireException(
 /// Without a store the jobs still run, and find no items.
 final class UserStore implements Store {
   UserStore(
-    this._store,
+    this._part,
     this._login, {
     required this.report,
     required this.onSwitch,
     required this.onLock,
     required this.onClaim,
-  }) : _last = afterLogout(_store);
+    required this.onReload,
+  }) : _last = afterLogout(_part?.store),
+       _store = _part,
+       _move = _part == null ? null : KeylessMove(_part, _login);
 
-  final Store? _store;
+  final StorePart? _part;
+  final KeylessMove? _move;
+  Store? _store; // It is the part, until the client stops using that.
   final Login _login;
   final void Function(TidewireException) report;
 
@@ -53,6 +79,9 @@ final class UserStore implements Store {
 
   /// It is called before `meta` is written. A missing `meta` reveals a wiped store, and the write removes that sign.
   final void Function() onClaim;
+
+  /// It is called when older items are about to move into the store, or the client has stopped using it.
+  final void Function() onReload;
 
   Future<void> _last;
   var _userGeneration = 0; // This counter rises with each call of onSwitch.
@@ -90,6 +119,7 @@ final class UserStore implements Store {
       try {
         _isJobDenied = isDenied;
         if (!_isRead && exists) await _readMeta(needsOwner);
+        if (_move?.isDue ?? false) await _move!.run();
         _check();
         return await job();
       } catch (e) {
@@ -147,13 +177,14 @@ final class UserStore implements Store {
   }
 
   Future<void> _readMeta(bool needsOwner) async {
+    if (!await _move!.run()) return leaveIfKeyless();
     try {
-      final text = await _store!.read(metaName).catchError((Object _) => _store.read(metaName));
-      if (text != null) _claimed = _parseMeta(text);
+      final text = await _part!.read(metaName).catchError((Object _) => _part.read(metaName));
+      if (text != null) _claimed = parseMeta(text);
     } on FormatException {
       if (!needsOwner) return;
-      await quarantine(_store!);
-      await _store.delete(metaName);
+      await quarantine(_part!);
+      await _part.delete(metaName);
       report(
         const TidewireException('storage', 'the store has lost its owner: its publishes stay unsent in unowned-*'),
       );
@@ -165,20 +196,6 @@ final class UserStore implements Store {
     }
     _isRead = true;
     checkOwner(isOther: false, isFinal: true);
-  }
-
-  static Identity _parseMeta(String text) {
-    final meta = jsonDecode(text);
-    if (meta case {'format': final int format}) {
-      if (format > storeFormat) {
-        throw TidewireException('storage', 'the store has the format $format of a later release: update the app');
-      }
-      final fields = (meta['user'], meta['claim'], meta['sub'], meta['claims']);
-      if (fields case (final String? user, final String? claim, final String? sub, final Map<String, Object?>? all)) {
-        return (user: user, claim: claim, sub: sub, claims: all == null ? null : jsonEncode(all));
-      }
-    }
-    throw const FormatException('no format and owner');
   }
 
   /// Compares the current user with the owner, and hides, locks or unlocks the store. [isOther] says that the user
@@ -206,6 +223,15 @@ final class UserStore implements Store {
     }
     if (isLockChanged) onLock();
     if (_isRead && !isLocked && owner != (_claimed ?? nobody)) runWithRetry(_claim);
+    if (_isRead && !isHidden && (_move?.plan(owner) ?? false)) onReload();
+  }
+
+  /// Stops using a store without a key, because somebody has logged in, and its items may be anybody's.
+  void leaveIfKeyless() {
+    if (!exists || _part!.key != null) return;
+    _store = null;
+    report(const TidewireException('storage', needsKey));
+    onReload();
   }
 
   void _check() {
@@ -217,8 +243,7 @@ final class UserStore implements Store {
       _check();
       final named = owner;
       onClaim();
-      final meta = {'format': storeFormat, 'user': named.user, 'claim': named.claim, 'sub': named.sub};
-      await _store!.write(metaName, jsonEncode({...meta, 'claims': jsonDecode(named.claims ?? 'null')}));
+      await _store!.write(metaName, metaOf(named));
       _claimed = named;
     }
   }
@@ -255,7 +280,7 @@ final class UserStore implements Store {
 
   Future<Identity> _namedNow() async {
     try {
-      return _parseMeta(await read(metaName) ?? '');
+      return parseMeta(await read(metaName) ?? '');
     } on FormatException {
       return nobody;
     }
@@ -263,11 +288,11 @@ final class UserStore implements Store {
 
   /// Returns the names of all items after the earlier jobs, even if the store is locked. Returns null if the store
   /// fails.
-  Future<Set<String>?> namesDespiteLock() => despiteLock((store) async => {...?await store?.names()});
+  Future<Set<String>?> namesDespiteLock() => despiteLock((_) async => {...?await _store?.names()});
 
   /// Runs [job] after the earlier ones, even if the store is locked. The result is null if it fails.
   Future<T?> despiteLock<T>(Future<T> Function(Store?) job) {
-    final result = _last.then<T?>((_) => job(_store)).catchError((Object _) => null);
+    final result = _last.then<T?>((_) => job(_part)).catchError((Object _) => null);
     _last = result;
     return result;
   }

@@ -10,7 +10,8 @@ Future<void> main(List<String> args) async {
     exit(2);
   }
   final [user, backend, node] = args;
-  final live = Tidewire([node], token: () => logIn(Uri.parse(backend), user), store: FileStore('store/$user'));
+  final store = FileStore('store/$user');
+  final live = Tidewire([node], token: () => logIn(Uri.parse(backend), user), store: store, storeKey: user);
   final errors = live.errors.listen(stderr.writeln);
   String? shown;
   await for (final orders in live.list('/my-orders/$user/*')) {

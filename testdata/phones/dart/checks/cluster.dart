@@ -38,6 +38,7 @@ final class Cluster implements Transport {
   Tidewire client({Store? store, FutureOr<String?> Function()? token}) => Tidewire(
     ['ws://a.test', 'ws://b.test', 'ws://c.test'],
     store: store,
+    storeKey: 'anna',
     transport: this,
     replies: '/replies/anna',
     token: token ?? () => 't',

@@ -7,6 +7,7 @@ import 'dart:io';
 import 'package:flutter/widgets.dart';
 import 'package:tidewire/src/environment.dart';
 import 'package:tidewire/src/login.dart';
+import 'package:tidewire/src/store_part.dart';
 import 'package:tidewire/tidewire.dart';
 
 import '../screen.dart' as screen;
@@ -162,10 +163,14 @@ Future<void> oneKeyOutlastsTheRefusalOfItsList() async {
   await client.close();
 }
 
+Tidewire withAnnasKey(Store store, FutureOr<String> Function() token) =>
+    Tidewire(['ws://127.0.0.1/ws'], token: token, store: store, storeKey: 'anna', transport: nodeWith(''));
+
 Future<void> anIdleClientNoticesAnotherUserAtResume() async {
   var name = 'anna';
-  final store = MemoryStore()..texts['meta'] = '{"format":2,"sub":"anna"}';
-  final client = Tidewire(['ws://127.0.0.1/ws'], token: () => tokenOf(name), store: store, transport: nodeWith(''));
+  final store = MemoryStore();
+  await StorePart(store, 'anna').write('meta', '{"format":2,"sub":"anna"}');
+  final client = withAnnasKey(store, () => tokenOf(name));
   final codes = <String>[];
   client.errors.listen((error) => codes.add(error.code));
   await client.pause();
@@ -177,10 +182,12 @@ Future<void> anIdleClientNoticesAnotherUserAtResume() async {
 
 /// Ben publishes before his slow token shows that the store is not his. That must not be written as Anna's later.
 Future<void> anotherUsersPublishIsRemoved() async {
-  final annas = {'meta': '{"format":2,"sub":"anna"}', 'out-1-a': '{"op":{"subject":"/k","mid":"a"},"tried":null}'};
-  final store = MemoryStore()..texts.addAll(annas);
+  final store = MemoryStore();
+  await StorePart(store, 'anna').write('meta', '{"format":2,"sub":"anna"}');
+  await StorePart(store, 'anna').write('out-1-a', '{"op":{"subject":"/k","mid":"a"},"tried":null}');
+  final annas = {...store.texts};
   final token = Completer<String>();
-  final client = Tidewire(['ws://127.0.0.1/ws'], token: () => token.future, store: store, transport: nodeWith(''));
+  final client = withAnnasKey(store, () => token.future);
   await client.pause();
   final code = codeOf(client.publish('/k', text: 'by Ben'));
   expect((await client.pending.first).length, 2, 'the pending publishes');
@@ -210,8 +217,7 @@ Future<void> aFullOutboxCanBeEmptied() async {
 }
 
 Future<void> theNextClientWaitsForALogout(String folder) async {
-  Tidewire clientOf(String name) =>
-      Tidewire(['ws://127.0.0.1/ws'], token: () => tokenOf(name), store: FileStore(folder), transport: nodeWith(''));
+  Tidewire clientOf(String name) => withAnnasKey(FileStore(folder), () => tokenOf(name));
   final anna = clientOf('anna');
   await anna.pause();
   anna.publish('/k', text: 'by Anna').ignore();
