@@ -65,7 +65,13 @@ type app struct {
 // startApp starts a driver that ends with the test.
 func startApp(t *testing.T, l language) *app {
 	t.Helper()
-	a := &app{t: t, language: l, cmd: exec.Command(l.script(), "driver"), ended: make(chan struct{})}
+	return startDriver(t, l, l.script())
+}
+
+// startDriver is startApp for the run.sh of any checkout.
+func startDriver(t *testing.T, l language, script string) *app {
+	t.Helper()
+	a := &app{t: t, language: l, cmd: exec.Command(script, "driver"), ended: make(chan struct{})}
 	a.cmd.Stderr, a.cmd.WaitDelay = &a.stderr, waitTime
 	stdout, err := a.cmd.StdoutPipe()
 	if err != nil {

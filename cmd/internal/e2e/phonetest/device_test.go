@@ -137,7 +137,7 @@ func (b *backend) newHandset(t *testing.T, l language) *handset {
 		urls = append(urls, "ws://"+addr+"/ws")
 	}
 	h.options = object{"nodes": urls, "token_file": filepath.Join(t.TempDir(), "token"), "locks": true,
-		"store": t.TempDir(), "store_bytes": storeBytes, "faulty": true, "backoff_ms": 200}
+		"store": t.TempDir(), "key": "anna", "store_bytes": storeBytes, "faulty": true, "backoff_ms": 200}
 	h.options["replies"] = strings.TrimSuffix(h.subject("replies", ""), "/")
 	h.logIn("anna", time.Hour)
 	b.handsets.Store(h.id, h)

@@ -5,6 +5,8 @@ package phonetest
 import (
 	"encoding/base64"
 	"errors"
+	"fmt"
+	"hash/fnv"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -39,8 +41,52 @@ func (s *scenario) setToken(token string) error {
 	return os.Rename(next, s.tokenFile())
 }
 
+// keyTag finds what a client adds to the names of a key's entries.
+var keyTag = regexp.MustCompile(`u[0-9a-f]{16}`)
+
+// fileName returns the name of an entry of the latest client's key. A name that begins with / is one without a key.
+func (s *scenario) fileName(name string) string {
+	if plain, isKeyless := strings.CutPrefix(name, "/"); isKeyless || s.key == "" {
+		return plain
+	}
+	hash := fnv.New64a()
+	hash.Write([]byte(s.key))
+	tag := fmt.Sprintf("u%016x", hash.Sum64())
+	if rest, isList := strings.CutPrefix(name, "list-"); isList {
+		return "list-" + tag + rest
+	}
+	return tag + name
+}
+
+// unkey renames the entries of a store's only key, as if a release without keys had written them.
+func unkey(store string) error {
+	entries, err := os.ReadDir(store)
+	for _, entry := range entries {
+		plain := keyTag.ReplaceAllString(entry.Name(), "")
+		err = errors.Join(err, os.Rename(filepath.Join(store, entry.Name()), filepath.Join(store, plain)))
+	}
+	return err
+}
+
+func keylessItems(store string) []string {
+	files, _ := filepath.Glob(filepath.Join(store, "*")) // The pattern is valid.
+	return slices.DeleteFunc(files, func(file string) bool { return keyTag.MatchString(filepath.Base(file)) })
+}
+
+// refusedWithoutKey checks that no client can be made with these options, and that the message names the option.
+func (s *scenario) refusedWithoutKey(options object) error {
+	before := len(s.app.said("client", "refused"))
+	s.connect(options)
+	s.hasApp = false
+	refusals := s.app.said("client", "refused")[before:]
+	if len(refusals) != 1 || !strings.Contains(fmt.Sprint(refusals[0].Fields["message"]), "storeKey") {
+		return fmt.Errorf("the refusals are %v", refusals)
+	}
+	return nil
+}
+
 // inStore waits until some entry of the store has a text, or none, or until there are so many
-// entries; or it writes an entry.
+// entries; or it writes entries, or checks those without a key.
 func (s *scenario) inStore(what, rest string) error {
 	switch what {
 	case "has":
@@ -52,14 +98,25 @@ func (s *scenario) inStore(what, rest string) error {
 		s.app.untilRight("to have the entries "+rest, func() error {
 			got := object{}
 			for prefix := range want {
-				files, _ := filepath.Glob(filepath.Join(s.store, prefix+"*"))
+				files, _ := filepath.Glob(filepath.Join(s.store, s.fileName(prefix)+"*"))
 				got[prefix] = float64(len(files))
 			}
 			return s.vars.match(want, got)
 		})
 	case "gets":
 		name, content, _ := strings.Cut(rest, " ")
-		return errors.Join(os.MkdirAll(s.store, 0o700), os.WriteFile(filepath.Join(s.store, name), []byte(content), 0o600))
+		file := filepath.Join(s.store, s.fileName(name))
+		return errors.Join(os.MkdirAll(s.store, 0o700), os.WriteFile(file, []byte(content), 0o600))
+	case "from":
+		s.store = filepath.Join(s.folder, "phone")
+		return os.CopyFS(s.store, os.DirFS(releasedStore(s.app.language, rest)))
+	case "keyless":
+		left := keylessItems(s.store)
+		if rest == "noted" {
+			s.hadKeyless = len(left) > 0
+		} else if len(left) > 0 {
+			return fmt.Errorf("these entries have no key: %v", left)
+		}
 	default:
 		return errors.New("no such line")
 	}

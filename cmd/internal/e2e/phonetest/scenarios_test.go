@@ -71,6 +71,7 @@ type scenario struct {
 	nodes   map[string]*scriptedNode
 	folder  string // for stores
 	store   string // the directory of the latest store
+	key     string // the storeKey of the latest client
 	hasApp  bool   // the app has a client
 	taken   map[string]int
 	lists   map[string]*expectedList
@@ -78,6 +79,8 @@ type scenario struct {
 	storage map[string]string // the last subscription with each storage, subject and filter
 	step    time.Time         // when the last line began
 	stalled bool              // the machine stood still, so the client's timers may have been first
+
+	hadKeyless bool // The store had entries without a key at the line `store keyless noted`.
 }
 
 var (
@@ -85,7 +88,7 @@ var (
 	afterMS  = regexp.MustCompile(`^(.*?) ?after (\d+)$`)
 )
 
-func play(t *testing.T, a *app, script string) {
+func play(t *testing.T, a *app, script string) *scenario {
 	a.mu.Lock()
 	a.t, a.events = t, nil
 	a.mu.Unlock()
@@ -116,6 +119,7 @@ func play(t *testing.T, a *app, script string) {
 			t.Errorf("at the end there was another event: %v", more[0])
 		}
 	}
+	return s
 }
 
 // mayGoUnnamed reports whether a scenario needs no line for an event. Lists and holds report states.
@@ -156,8 +160,15 @@ func (s *scenario) do(line string) error {
 		if errs := s.app.said("client", "error"); len(errs) > 0 {
 			return fmt.Errorf("the app got %v", errs[0])
 		}
+	case who == "client" && what == "refused":
+		return s.refusedWithoutKey(s.parse(rest))
 	case who == "client":
 		s.connect(s.parse(what + rest))
+	case who == "unkey":
+		return unkey(filepath.Join(s.folder, what))
+	case line == "app logout":
+		s.command("logout", "logout")
+		return s.expect("logout", "logged_out", object{"ok": true})
 	case who == "token" && what != "hangs":
 		return s.setToken(what)
 	case who == "store":
@@ -202,6 +213,11 @@ func (s *scenario) connect(o object) {
 	if name, ok := o["store"].(string); ok {
 		s.store = filepath.Join(s.folder, name)
 		o["store"], o["store_bytes"] = s.store, cmp.Or[any](o["store_bytes"], storeBytes)
+		s.key = cmp.Or[any](o["key"], name).(string)
+		o["key"] = s.key
+	}
+	if faults, ok := o["faults"].(object); ok && faults["entry"] != nil {
+		faults["entry"] = s.fileName(faults["entry"].(string))
 	}
 	if o["token_file"] == true {
 		o["token_file"] = s.tokenFile()

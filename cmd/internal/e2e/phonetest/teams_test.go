@@ -54,7 +54,7 @@ func newAgent(t *testing.T, l language, brokers, nodes []string) *agent {
 	claims := tokentest.Claims{"sub": a.name, "exp": time.Now().Add(time.Hour).Unix(), "tidewire": rights}
 	signed := tokentest.HS256(secret, claims)
 	a.options = object{"nodes": urls, "tokens": []string{signed}, "replies": "/replies/" + a.name,
-		"store": t.TempDir(), "store_bytes": storeBytes, "backoff_ms": 200}
+		"store": t.TempDir(), "key": a.name, "store_bytes": storeBytes, "backoff_ms": 200}
 	phones{a.phone}.start()
 	return a
 }

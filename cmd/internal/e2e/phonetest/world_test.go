@@ -207,7 +207,7 @@ func (w *world) newPhones(t *testing.T, change ...func(options object)) (all pho
 			urls = append(urls, "wss://"+addr+"/ws")
 		}
 		p.options = object{"nodes": urls, "ca": w.ca, "tokens": []string{token("anna", time.Hour, topics...)},
-			"store": t.TempDir(), "store_bytes": storeBytes, "backoff_ms": 200}
+			"store": t.TempDir(), "key": "anna", "store_bytes": storeBytes, "backoff_ms": 200}
 		for _, f := range change {
 			f(p.options)
 		}
