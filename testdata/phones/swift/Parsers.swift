@@ -41,6 +41,7 @@ struct Parsers: RandomNumberGenerator {
         try await Stores.aFullOutboxCanBeEmptied()
         try Stores.searchesDoNotEvictADailyList()
         try await Promises.encryptedListsAreEvictedByLastUse()
+        await Promises.keysWriteAtTheSameTime()
         try Stores.aNewNameOfTheOwnerHidesNoLoss()
         try Stores.aWipedStoreGetsItsOwnerBack()
         Lifecycles.randomEventsKeepTheRules()

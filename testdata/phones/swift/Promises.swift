@@ -8,7 +8,7 @@ private struct DamagedStore: Store {
     func names() -> [String] { ["out-000000000001-a", "out-000000000002-b"] }
 
     func read(_ name: String) throws -> Data? {
-        if name == "meta" { return nil }
+        guard names().contains(name) else { return nil }
         if name.hasSuffix("a") { throw POSIXError(.EIO) }
         return Data(#"{"op":{"op":"pub","subject":"/chat","mid":"b"}}"#.utf8)
     }
@@ -126,6 +126,19 @@ enum Promises {
         await client.close()
         precondition(error?.code == .otherUser && error?.value == .text("by Ben"), "it is not refused with its content")
         precondition(store.entries == before, "the store has \(store.entries)")
+    }
+
+    static func keysWriteAtTheSameTime() {
+        let folder = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
+        defer { try? FileManager.default.removeItem(at: folder) }
+        DispatchQueue.concurrentPerform(iterations: 2) { number in
+            let part = StorePart(FileStore(folder), key: "\(number)")
+            let data = Data(repeating: UInt8(number), count: 40_000)
+            for _ in 0..<50 {
+                precondition((try? part.write(data, to: "meta")) != nil, "a write has failed")
+                precondition((try? part.read("meta")) == data, "a key does not read what it has written")
+            }
+        }
     }
 
     /// An app's own store may pass its calls on to a `FileStore`, and rely on that to make room.

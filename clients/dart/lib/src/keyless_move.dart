@@ -1,5 +1,6 @@
 import 'dart:async';
 
+import 'exception.dart';
 import 'identity.dart';
 import 'login.dart';
 import 'outbox_entry.dart';
@@ -15,7 +16,7 @@ import 'user_store.dart';
 /// 2. Each item is copied before it is deleted, and no copy replaces an item of the key.
 /// 3. The store is not used until the move has ended, because a copy must not be sent while its original exists.
 final class KeylessMove {
-  KeylessMove(this._part, this._login) : _keyless = StorePart(_part.store, null);
+  KeylessMove(this._part, this._login, this._report) : _keyless = StorePart(_part.store, null);
 
   // This item of the keyless part has the tag of the key to which that part is being moved.
   static const _marker = 'moving';
@@ -26,6 +27,7 @@ final class KeylessMove {
 
   final StorePart _part, _keyless;
   final Login _login;
+  final void Function(TidewireException) _report;
   final _failing = <String, Stopwatch>{}; // Each stopwatch measures how long an item has been failing.
   Identity? _waiting; // The keyless part has this owner, and nothing has shown yet who that is.
   Identity? _due; // This user has been shown to be that owner.
@@ -34,7 +36,7 @@ final class KeylessMove {
 
   /// Moves what belongs to the user. Returns false if the client has no key, and the keyless part is a user's.
   Future<bool> run() async {
-    if (_part.key == null) return await _read(_marker) == null && (await _ownerOf(_keyless))?.isBlank != false;
+    if (_part.key == null) return _isUnowned();
     if ((await _items()).isNotEmpty) {
       await _login.firstLook();
       while (_running != null) {
@@ -58,6 +60,30 @@ final class KeylessMove {
     _waiting = null;
     _due = _login.current;
     return true;
+  }
+
+  Future<bool> _isUnowned() async {
+    if (await _read(_marker) != null) return false;
+    try {
+      final text = await _read(metaName);
+      return text == null || parseMeta(text).isBlank;
+    } on FormatException {
+      await _quarantine();
+      return true;
+    }
+  }
+
+  /// Frees a keyless part whose owner is corrupt. It deletes the lists, and renames the publishes to `unowned-*`, where
+  /// no client sends or shows them.
+  Future<void> _quarantine() async {
+    final names = await _items();
+    await Future.forEach(names.where((name) => listOf(name) != null), _delete);
+    for (final name in names.where((name) => outboxPrefixes.any(name.startsWith))) {
+      if (await _read(name) case final text?) await _keyless.write('unowned-$name', text);
+      await _delete(name);
+    }
+    await _delete(metaName);
+    _report(const TidewireException('storage', 'the store has lost its owner: its publishes stay unsent in unowned-*'));
   }
 
   /// Returns the owner of the keyless part if a later token or answer could still start the move.

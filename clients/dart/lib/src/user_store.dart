@@ -8,7 +8,6 @@ import 'keyless_move.dart';
 import 'login.dart';
 import 'logouts.dart';
 import 'outbox_entry.dart';
-import 'quarantine.dart';
 import 'store.dart';
 import 'store_part.dart';
 
@@ -63,7 +62,7 @@ final class UserStore implements Store {
     required this.onReload,
   }) : _last = afterLogout(_part?.store),
        _store = _part,
-       _move = _part == null ? null : KeylessMove(_part, _login);
+       _move = _part == null ? null : KeylessMove(_part, _login, report);
 
   final StorePart? _part;
   final KeylessMove? _move;
@@ -113,12 +112,12 @@ final class UserStore implements Store {
   Future<void> get idle => _last;
 
   /// Runs [job] after the earlier ones. Fails with the code `storage` or `other_user`.
-  Future<T> use<T>(Future<T> Function() job, {bool needsOwner = true, bool forLists = false}) {
+  Future<T> use<T>(Future<T> Function() job, {bool forLists = false}) {
     final isDenied = _denial(forLists);
     final result = _last.then((_) async {
       try {
         _isJobDenied = isDenied;
-        if (!_isRead && exists) await _readMeta(needsOwner);
+        if (!_isRead && exists) await _readMeta();
         if (_move?.isDue ?? false) await _move!.run();
         _check();
         return await job();
@@ -176,18 +175,13 @@ final class UserStore implements Store {
     await idle;
   }
 
-  Future<void> _readMeta(bool needsOwner) async {
+  Future<void> _readMeta() async {
     if (!await _move!.run()) return leaveIfKeyless();
     try {
       final text = await _part!.read(metaName).catchError((Object _) => _part.read(metaName));
       if (text != null) _claimed = parseMeta(text);
     } on FormatException {
-      if (!needsOwner) return;
-      await quarantine(_part!);
-      await _part.delete(metaName);
-      report(
-        const TidewireException('storage', 'the store has lost its owner: its publishes stay unsent in unowned-*'),
-      );
+      await _part!.delete(metaName); // The key still says whose store this is.
     }
     if (_claimed case final claimed? when claimed != nobody) {
       await _login.firstLook();
@@ -269,22 +263,13 @@ final class UserStore implements Store {
 
   /// Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
   /// and no refused publish is sent again.
-  Future<void> wipe() => use(needsOwner: false, forLists: exists, () async {
-    if (!(await _namedNow()).mayBe(owner)) throw otherUser; // Another user's client may have claimed the store by now.
+  Future<void> wipe() => use(forLists: exists, () async {
     final all = await names();
     for (final name in {for (final prefix in outboxPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {
       if (name != metaName) await delete(name);
     }
     await delete(metaName);
   });
-
-  Future<Identity> _namedNow() async {
-    try {
-      return parseMeta(await read(metaName) ?? '');
-    } on FormatException {
-      return nobody;
-    }
-  }
 
   /// Returns the names of all items after the earlier jobs, even if the store is locked. Returns null if the store
   /// fails.

@@ -51,7 +51,6 @@ final class Account {
     private var owner: Identity?  // It is nil until it has been read from the store.
     private var obstacle = Access.opening  // This is the access for as long as the owner is unknown.
     private var hasBegun = false
-    private(set) var hasUser = false  // The latest token has named a user.
     private var verifiedToken: String?
     private var isNodeSilent = false  // The last node has accepted a token without naming a user, so tokens decide.
     private var waiting: [Engine.Job] = []
@@ -133,7 +132,7 @@ final class Account {
 
     private func readOwner() {
         userStore.run {
-            try $0.open()
+            try $0.readMeta()
         } then: { [self] result in
             guard !isClosed, userStore.exists else { return }
             switch result {
@@ -142,30 +141,21 @@ final class Account {
                 obstacle = .failing(error)
                 alarm = after(backoff.next()) { self.readOwner() }
             case .success(.newer): obstacle = .denied(OutboxStore.newer)
-            case .success(.broken):
-                userStore.report(OutboxStore.broken)
-                claim(for: first)
             case .success(.owned(let stored)) where !stored.isBlank:
                 owner = stored
                 current.inheritClaim(from: stored)
-            case .success: claim(for: first)
+            case .success: claim(for: first)  // If the owner is corrupt, the key still says whose store this is.
             }
             decide()
-            moveIfOwner()
+            if userStore.planMove(for: current, partOwner: owner) { reload() }
         }
     }
 
     /// Stops using a store without a key, because somebody has logged in, and its items may be anybody's.
     private func leaveIfKeyless() {
-        guard userStore.exists, !userStore.hasKey else { return }
+        guard userStore.exists, userStore.move?.part.key == nil else { return }
         userStore.report(TidewireError(.storage, StorePart.needsKey))
         (owner, userStore.exists) = (nil, false)
-        reload()
-    }
-
-    private func moveIfOwner() {
-        guard let owner, access == .open, userStore.move?.plan(for: current, partOwner: owner) == true else { return }
-        userStore.scheduleMove(for: current)
         reload()
     }
 
@@ -180,9 +170,8 @@ final class Account {
         if earlier == nil { current.follow(seen) } else { current = seen }
         if let earlier { current.inheritClaim(from: earlier) }
         first.learn(from: current)
-        hasUser = !isNobody && !current.isBlank
         decide(isOtherUser: earlier != nil, isFinal: isFinal)
-        moveIfOwner()
+        if userStore.planMove(for: current, partOwner: owner) { reload() }
         learned(earlier, isFinal)
     }
 

@@ -41,7 +41,7 @@ final class Holds: Rider {
 
     private static let loggedOut = TidewireError(.unauthenticated, "the user has logged out")
 
-    private var hasUser: Bool { links.account.hasUser }
+    private var hasUser: Bool { !links.account.isNobody && !links.account.current.isBlank }
     private var link: Link { links.first }
 
     init(_ links: Links) { self.links = links }

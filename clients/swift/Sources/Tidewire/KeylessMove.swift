@@ -17,17 +17,19 @@ final class KeylessMove: @unchecked Sendable {
     private static let lock = NSLock()
 
     /// The next call of ``finish()`` moves what belongs to this user.
-    var due: Identity?
+    fileprivate var due: Identity?
+    let part: StorePart
 
-    private let part: StorePart
     private let keyless: StorePart
+    private let report: @Engine @Sendable (TidewireError) -> Void
     private var failingSince: [String: TimeInterval] = [:]  // Reading each of these items has failed since this time.
     private var isUsable: Bool?  // It is nil until the first move has ended.
     // The keyless part has this owner, and nothing has shown yet who that is. Only the first move writes it on the
     // queue, so the engine may use it afterwards.
     private var waiting: Identity?
 
-    init(to part: StorePart) {
+    init(to part: StorePart, report: @escaping @Engine @Sendable (TidewireError) -> Void) {
+        self.report = report
         self.part = part
         keyless = StorePart(part.store, key: nil)
     }
@@ -36,7 +38,7 @@ final class KeylessMove: @unchecked Sendable {
     func finish() throws -> Bool {
         guard let user = due else { return isUsable == true }
         if part.key == nil {
-            isUsable = try read(Self.marker) == nil && owner(of: keyless)?.isBlank != false
+            isUsable = try isUnowned()
         } else {
             let owner = try items().isEmpty ? nil : Self.lock.withLock { try move(for: user) }
             if isUsable == nil { waiting = owner }
@@ -47,10 +49,31 @@ final class KeylessMove: @unchecked Sendable {
     }
 
     /// Returns whether a token or a node has just shown a user to be the owner. Call it after the first move.
-    @Engine func plan(for user: Identity, partOwner: Identity) -> Bool {
+    @Engine fileprivate func plan(for user: Identity, partOwner: Identity) -> Bool {
         guard let owner = waiting, belongsToKey(owner, user, partOwner) else { return false }
         waiting = nil
         return true
+    }
+
+    private func isUnowned() throws -> Bool {
+        guard try read(Self.marker) == nil else { return false }
+        let meta = try OutboxStore(keyless).readMeta()
+        if meta == .broken { try quarantine() }
+        if case .owned(let owner) = meta { return owner.isBlank }
+        return true
+    }
+
+    /// Frees a keyless part whose owner is corrupt. It deletes the lists, and renames the publishes to `unowned-*`,
+    /// where no client sends them.
+    private func quarantine() throws {
+        try items().filter(Self.isList).forEach(delete)
+        for name in try items() where OutboxEntry.Key(name: name) != nil {
+            if let data = try read(name) { try keyless.write(data, to: "unowned-" + name) }
+            try delete(name)
+        }
+        try delete(Self.meta)
+        let error = TidewireError(.storage, "the store has lost its owner: its publishes stay unsent in unowned-*")
+        Engine.post { [report] in report(error) }
     }
 
     /// Returns the owner of the keyless part if a later token or answer could still start the move.
@@ -129,4 +152,16 @@ final class KeylessMove: @unchecked Sendable {
     }
 
     private static func isList(_ name: String) -> Bool { Layers.list(of: name) != nil }
+}
+
+extension UserStore {
+    /// Makes the next job begin with the move of what a user has stored without a key.
+    func scheduleMove(for user: Identity) { note { [move] _ in move?.due = user } }
+
+    /// Schedules the move, and returns true, if a token or a node has just shown that the old items are the user's.
+    func planMove(for user: Identity, partOwner: Identity?) -> Bool {
+        guard isOpen, let partOwner, move?.plan(for: user, partOwner: partOwner) == true else { return false }
+        scheduleMove(for: user)
+        return true
+    }
 }

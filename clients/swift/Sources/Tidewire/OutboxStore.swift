@@ -15,7 +15,6 @@ final class OutboxStore: @unchecked Sendable {
     static let format: Int64 = 2
     static let metaName = "meta"
     static let newer = TidewireError(.storage, "the store has a newer format, and is left alone: update the app")
-    static let broken = TidewireError(.storage, "the store has lost its owner: its publishes stay unsent in unowned-*")
     // An item counts as damaged if reading it fails for this long while the store works.
     private static let unreadableTimeout: TimeInterval = 5
 
@@ -46,21 +45,6 @@ final class OutboxStore: @unchecked Sendable {
         let stored = Identity(stored: meta)
         if owner.isBlank { owner = stored }
         return .owned(stored)
-    }
-
-    /// Reads the owner. If that item is corrupt, it deletes the lists, and renames the publishes to `unowned-*`, where
-    /// no client sends them.
-    func open() throws -> Meta {
-        let meta = try readMeta()
-        guard meta == .broken else { return meta }
-        let names = try store.names()
-        for name in names where Layers.list(of: name) != nil { try store.delete(name) }
-        for name in names where OutboxEntry.Key(name: name) != nil {
-            if let data = try store.read(name) { try store.write(data, to: "unowned-" + name) }
-            try store.delete(name)
-        }
-        try store.delete(Self.metaName)
-        return meta
     }
 
     func claim(for identity: Identity) throws {

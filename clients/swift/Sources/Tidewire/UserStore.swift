@@ -13,7 +13,6 @@ final class UserStore {
     var isOpenToOutbox = false
     /// The client has a store, and has not stopped using it.
     var exists: Bool
-    let hasKey: Bool
     let move: KeylessMove?
 
     private let outboxStore: OutboxStore?
@@ -24,12 +23,9 @@ final class UserStore {
 
     init(_ part: StorePart?, report: @escaping @Engine @Sendable (TidewireError) -> Void) {
         outboxStore = part.map(OutboxStore.init)
-        (exists, hasKey, move) = (part != nil, part?.key != nil, part.map(KeylessMove.init))
+        (exists, move) = (part != nil, part.map { KeylessMove(to: $0, report: report) })
         self.report = report
     }
-
-    /// Makes the next job begin with the move of what a user has stored without a key.
-    func scheduleMove(for user: Identity) { queue.async { [move] in move?.due = user } }
 
     /// Runs a job after the earlier ones. If there is no store or it is not open, the job is skipped and the result is
     /// nil.

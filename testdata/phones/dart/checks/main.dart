@@ -36,6 +36,7 @@ Future<void> main() async {
     await anotherUsersPublishIsRemoved();
     await aFullOutboxCanBeEmptied();
     await theNextClientWaitsForALogout('${folder.path}/shared');
+    await keysWriteAtTheSameTime('${folder.path}/keys');
     await encryptedListsAreEvictedByLastUse('${folder.path}/encrypted');
     await aLoginRightAfterTheStartCounts();
     subjectsGiveTheirKeysBack();
@@ -215,6 +216,17 @@ Future<void> aFullOutboxCanBeEmptied() async {
   await second.close();
   expect([...store.texts.keys], ['meta'], 'the store');
 }
+
+Future<void> keysWriteAtTheSameTime(String folder) => Future.wait([
+  for (final key in ['anna', 'ben'])
+    Future(() async {
+      final part = StorePart(FileStore(folder), key);
+      for (var i = 0; i < 50; i++) {
+        await part.write('meta', key * 10000);
+        expect(await part.read('meta') == key * 10000, true, 'whether $key reads what it has written');
+      }
+    }),
+]);
 
 Future<void> theNextClientWaitsForALogout(String folder) async {
   Tidewire clientOf(String name) => withAnnasKey(FileStore(folder), () => tokenOf(name));

@@ -1,14 +1,18 @@
 import kotlinx.coroutines.CompletableDeferred
+import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.async
 import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.flow.first
+import kotlinx.coroutines.launch
 import kotlinx.coroutines.withTimeout
 import okio.ByteString.Companion.encodeUtf8
+import tidewire.FileStore
 import tidewire.StorePart
 import tidewire.Tidewire
 import tidewire.TidewireException
 import java.net.InetAddress
 import java.net.ServerSocket
+import java.nio.file.Files
 import java.util.concurrent.atomic.AtomicReference
 
 suspend fun main(): Unit = withTimeout(120_000) {
@@ -16,7 +20,9 @@ suspend fun main(): Unit = withTimeout(120_000) {
         val nodes = listOf("ws://127.0.0.1:${silent.localPort}/ws")
         anotherUsersPublishIsRemoved(nodes)
         idleClientAsksAtResume(nodes)
+        authorOwnsAnOldStoreWithoutMeta(nodes)
     }
+    keysWriteAtTheSameTime()
 }
 
 private fun jwt(name: String): String = "a." + """{"sub":"$name"}""".encodeUtf8().base64Url() + ".c"
@@ -47,4 +53,34 @@ private suspend fun idleClientAsksAtResume(nodes: List<String>) {
     client.resume()
     client.errors.first { it.code == "other_user" }
     client.close().join()
+}
+
+/** The store of 0.11.0 was wiped just before this publish was written, so only the publish names its owner. */
+private suspend fun authorOwnsAnOldStoreWithoutMeta(nodes: List<String>) {
+    val store = MemoryStore().apply { write("out-1-a", """{"user":"anna","op":{"subject":"/k","mid":"a"}}""") }
+    for ((key, expected) in listOf("ben" to 0, "anna" to 1)) {
+        val client = Tidewire(nodes, store = store, storeKey = key)
+        val count = client.pending.first().size
+        client.close().join()
+        check(count == expected) { "$key has $count publishes" }
+    }
+}
+
+private suspend fun keysWriteAtTheSameTime() {
+    val folder = Files.createTempDirectory("tidewire").toFile()
+    try {
+        coroutineScope {
+            for (key in listOf("anna", "ben")) {
+                launch(Dispatchers.IO) {
+                    val part = StorePart(FileStore(folder), key)
+                    repeat(50) {
+                        part.write("meta", key.repeat(10_000))
+                        check(part.read("meta") == key.repeat(10_000)) { "$key does not read what it has written" }
+                    }
+                }
+            }
+        }
+    } finally {
+        folder.deleteRecursively()
+    }
 }

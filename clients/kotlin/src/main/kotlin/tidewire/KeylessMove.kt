@@ -1,5 +1,6 @@
 package tidewire
 
+import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
 import kotlin.time.Duration.Companion.seconds
 import kotlin.time.TimeMark
@@ -10,6 +11,8 @@ private const val MOVED = "000000000000-"
 /** This item of the keyless part has the tag of the key to which that part is being moved. */
 private const val MARKER = "moving"
 
+private const val OWNER_LOST = "the store has lost its owner: its publishes stay unsent in unowned-*"
+
 /**
  * Moves what was stored without a key into the [part] of its owner's key.
  *
@@ -17,7 +20,8 @@ private const val MARKER = "moving"
  * 2. Each item is copied before it is deleted, and no copy replaces an item of the key.
  * 3. The store is not used until the move has ended, because a copy must not be sent while its original exists.
  */
-internal class KeylessMove(private val part: StorePart, private val platform: Platform) {
+internal class KeylessMove(private val part: StorePart, private val settings: Settings) {
+    private val platform = settings.platform
     private val keyless = StorePart(part.store, null)
     private val reader = OutboxReader(platform.monotonic)
     private val failingSince = HashMap<String, TimeMark>()
@@ -26,7 +30,7 @@ internal class KeylessMove(private val part: StorePart, private val platform: Pl
 
     /** Moves what belongs to [user]. Returns false if the client has no key, and the keyless part is a user's. */
     suspend fun open(user: Identity): Boolean = withContext(platform.blocking) {
-        if (part.key == null) return@withContext read(MARKER) == null && ownerOf(keyless)?.isBlank != false
+        if (part.key == null) return@withContext isUnowned()
         // Clients with different keys may share a store, and only one of them may take the items.
         waiting = if (items().isEmpty()) null else synchronized(KeylessMove::class) { move(user) }
         true
@@ -43,6 +47,26 @@ internal class KeylessMove(private val part: StorePart, private val platform: Pl
     suspend fun finish() {
         open(due ?: return)
         due = null
+    }
+
+    private fun isUnowned(): Boolean {
+        if (read(MARKER) != null) return false
+        if (read(META)?.let { parseMeta(it) == null } == true) quarantine()
+        return ownerOf(keyless)?.isBlank != false
+    }
+
+    /**
+     * Frees a keyless part whose owner is corrupt. It deletes the lists, and renames the publishes to `unowned-*`,
+     * where no client sends or shows them.
+     */
+    private fun quarantine() {
+        items().filter { it.startsWith(LIST) }.forEach(keyless::delete)
+        for (name in keyless.outboxItemNames()) {
+            read(name)?.let { keyless.write("unowned-$name", it) }
+            keyless.delete(name)
+        }
+        keyless.delete(META)
+        settings.scope.launch { settings.report(TidewireException("storage", OWNER_LOST)) }
     }
 
     /** Returns the owner of the keyless part if a later token or answer could still start the move. */

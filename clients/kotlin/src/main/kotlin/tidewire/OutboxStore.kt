@@ -14,19 +14,6 @@ internal val OUTBOX_PREFIXES = listOf(WAITING, SENT, REFUSED)
 internal fun Store.outboxItemNames(): List<String> = names().filter { name -> OUTBOX_PREFIXES.any(name::startsWith) }
 
 /**
- * Handles a store whose owner item is corrupt. It deletes the lists, and renames the publishes to `unowned-*`, where no
- * client sends or shows them.
- */
-internal fun Store.quarantine() {
-    names().filter { it.startsWith(LIST) }.forEach(::delete)
-    for (name in outboxItemNames()) {
-        read(name)?.let { write("unowned-$name", it) }
-        delete(name)
-    }
-    delete(META)
-}
-
-/**
  * Persists outbox entries. The name of an entry's item is one of the [OUTBOX_PREFIXES] followed by the entry's id. A
  * request that has been sent moves to [SENT], which earlier releases ignore. The outbox makes one call at a time.
  */

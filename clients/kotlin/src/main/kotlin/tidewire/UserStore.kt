@@ -18,6 +18,7 @@ internal fun lockedError(): TidewireException = TidewireException(
     "the token names another user: make a client for each user, with the user's id as storeKey",
 )
 
+/** Returns null if the text is corrupt. It then counts as missing, because the key still says whose store this is. */
 internal fun parseMeta(text: String): Op? = runCatching { parseOp(text) }.getOrNull()?.takeIf { "format" in it }
 
 /**
@@ -43,7 +44,7 @@ internal class UserStore(
 ) {
     private val listCache = part?.let { ListCache(it, settings.platform::now) }
     private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
-    private val move = part?.let { KeylessMove(it, settings.platform) }
+    private val move = part?.let { KeylessMove(it, settings) }
     private var firstToken: Job? = null
     private var userGeneration = 0 // This counter rises with each call of `changed`.
     private var storedOwner: Identity? = null // META names this owner.
@@ -129,11 +130,8 @@ internal class UserStore(
      * Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
      * and no refused publish is sent again.
      */
-    fun erase(): Deferred<Result<Unit?>> = enqueue(forLists = true, isErasing = true) { listCache, check ->
+    fun erase(): Deferred<Result<Unit?>> = enqueue(forLists = true) { listCache, check ->
         check()
-        // Another user's client may have claimed the store by now.
-        val meta = blocking { retryOnce { listCache.store.read(META) } }?.let(::parseMeta)
-        if (meta != null && !Identity(meta).matches(owner)) throw lockedError()
         blocking {
             val names = listCache.store.names() - META
             (OUTBOX_PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
@@ -147,7 +145,6 @@ internal class UserStore(
 
     private fun <T> enqueue(
         forLists: Boolean = false,
-        isErasing: Boolean = false,
         isForced: Boolean = false,
         job: suspend (ListCache, check: () -> Unit) -> T,
     ): Deferred<Result<T?>> = settings.scope.async(start = CoroutineStart.UNDISPATCHED) {
@@ -156,24 +153,19 @@ internal class UserStore(
         fun isDenied() = if (forLists) isHidden || userGeneration != user else isLocked || lockGeneration != lock
         mutex.withLock {
             runCatching {
-                if (exists && !isRead) open(listCache.store, isErasing)
+                if (exists && !isRead) open(listCache.store)
                 move?.finish()
                 if (exists || isForced) job(listCache) { if (isDenied()) throw lockedError() } else null
             }.onFailure { if (!isDenied()) settings.report(it.withCode("storage")) }
         }
     }
 
-    private suspend fun open(store: Store, isErasing: Boolean) {
+    private suspend fun open(store: Store) {
         val asking = firstToken ?: settings.login.askEarly()
         firstToken = asking
         withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
         if (move?.open(settings.login.identity) == false) return leaveIfKeyless()
-        val text = blocking { retryOnce { store.read(META) } }
-        val meta = text?.let(::parseMeta)
-        if (text != null && meta == null && !isErasing) {
-            blocking { store.quarantine() }
-            settings.report(TidewireException("storage", OWNER_LOST))
-        }
+        val meta = blocking { retryOnce { store.read(META) } }?.let(::parseMeta)
         check((meta?.number("format") ?: 0) <= FORMAT) { "the store has a newer format: update the app" }
         storedOwner = meta?.let(::Identity)
         owner = storedOwner?.takeUnless { it.isBlank } ?: owner
@@ -199,7 +191,6 @@ internal class UserStore(
 
     private companion object {
         const val FIRST_TOKEN_WAIT_MS = 300L
-        const val OWNER_LOST = "the store has lost its owner: its publishes stay unsent in unowned-*"
     }
 }
 
