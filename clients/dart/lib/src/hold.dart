@@ -27,6 +27,7 @@ final class Hold {
   final _changes = StreamController<Held>.broadcast();
   String _value; // the fields of the op, as JSON
   Identity? _user; // It is set while the hold waits for a node to name its user again.
+  var _isForNextUser = false; // It was made after a logout, and no user has been named since.
   Held _state = (subject: null, error: null);
 
   Held get state => _state;
@@ -110,6 +111,7 @@ final class Holds implements Rider {
   var isPaused = false;
 
   var _hasUser = false; // the latest token has named somebody
+  var _isLoggedOut = false; // The user's token went missing, and no user has been named since.
   var _isPolling = false; // a timer asks for a token
   final _pollBackoff = Backoff();
   final _retries = <void Function()>{}; // Each of these functions follows a backoff that still runs.
@@ -119,7 +121,7 @@ final class Holds implements Rider {
   Hold hold(String subject, Object? data, String? text, List<int>? bytes) {
     final value = _valueOf(data, text, bytes);
     final key = _keys[subject] ??= _Key(subject);
-    final hold = Hold._(this, key, value);
+    final hold = Hold._(this, key, value).._isForNextUser = _isLoggedOut;
     if (key.holds.isEmpty) key.needsUser = _hasUser;
     key
       ..wait = _links.starts.newWait(key.holds.isEmpty ? null : key.wait)
@@ -133,8 +135,11 @@ final class Holds implements Rider {
   void learned(Identity? earlier, {required bool isFinal}) {
     final login = _links.settings.login;
     _hasUser = login.hasToken && !login.current.isBlank;
+    final isNamed = earlier != null || (isFinal && _hasUser);
+    _isLoggedOut = (_isLoggedOut && !isNamed) || (!_hasUser && !login.current.isBlank);
     for (final hold in [..._keys.values.expand((key) => key.holds)]) {
-      final user = hold._user ?? earlier;
+      final user = hold._user ?? (hold._isForNextUser ? null : earlier);
+      if (isNamed) hold._isForNextUser = false;
       hold._user = isFinal ? null : user;
       if (!isFinal || user == null || user.mayBe(login.current)) continue;
       hold

@@ -80,6 +80,8 @@ final class Holder {
     var value: Field?
     /// It is set while the hold waits for a node to name its user again.
     var user: Identity?
+    /// The hold was made after a logout, and no user has been named since.
+    var isForNextUser = false
     private(set) var state = Hold.State()
 
     nonisolated init(_ subject: Subject) { self.subject = subject }

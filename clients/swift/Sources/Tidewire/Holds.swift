@@ -36,6 +36,7 @@ final class Holds: Rider {
     private var keys: [Key] = []
     private var closed: TidewireError?
     private var pollBackoff = Backoff(from: 1, to: 24)
+    private var isLoggedOut = false  // The user's token went missing, and no user has been named since.
     private var isPolling = false  // a timer asks for a token
     private var retries: [UUID: Engine.Job] = [:]  // Each of these jobs follows a backoff that still runs.
 
@@ -50,6 +51,7 @@ final class Holds: Rider {
         if key(holder.subject) == nil { keys.append(Key(holder.subject)) }
         guard let key = key(holder.subject) else { return }
         holder.value = value
+        holder.isForNextUser = isLoggedOut
         key.wait = links.starts.newWait(replacing: key.holders.isEmpty ? nil : key.wait)
         holder.show(key.shown)
         if key.holders.isEmpty { key.needsUser = hasUser }
@@ -72,8 +74,11 @@ final class Holds: Rider {
 
     /// More is known of the user. A token may be missing only for a moment, so the holds wait for the next.
     func learned(earlier: Identity?, isFinal: Bool) {
+        let isNamed = earlier != nil || isFinal && hasUser
+        isLoggedOut = isLoggedOut && !isNamed || !hasUser && !links.account.current.isBlank
         for holder in keys.flatMap(\.holders) {
-            let user = holder.user ?? earlier
+            let user = holder.user ?? (holder.isForNextUser ? nil : earlier)
+            if isNamed { holder.isForNextUser = false }
             holder.user = isFinal ? nil : user
             guard isFinal, user?.isSame(as: links.account.current) == false else { continue }
             key(holder.subject)?.previous = nil

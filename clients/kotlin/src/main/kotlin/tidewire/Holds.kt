@@ -34,6 +34,10 @@ internal class Holds(private val links: Links) : Rider {
 
     private val keys = LinkedHashMap<String, Key>()
     private val heldBack = HashMap<Hold, Identity>() // These holds wait for a node to name their user again.
+
+    // These holds were made since the user's token went missing, so they are for whoever logs in next. It is null while
+    // nobody has logged out.
+    private var sinceLogout: HashSet<Hold>? = null
     private val hasUser get() = !links.settings.login.present.isBlank
     private val all get() = keys.values.flatMap { it.values.keys }
     private val loggedOut = TidewireException("unauthenticated", "the user has logged out")
@@ -51,6 +55,7 @@ internal class Holds(private val links: Links) : Rider {
         if (key.values.isEmpty()) key.needsUser = hasUser
         key.wait = links.starts.newWait(key.wait.takeIf { key.values.isNotEmpty() })
         key.values[hold] = value
+        sinceLogout?.add(hold)
         hold.show(key.state)
     }
 
@@ -66,12 +71,15 @@ internal class Holds(private val links: Links) : Rider {
 
     private fun end(hold: Hold, why: TidewireException?) {
         heldBack -= hold
+        sinceLogout?.remove(hold)
         if (keys[hold.subject]?.values?.remove(hold) != null) hold.show(Held(error = why))
     }
 
     /** More is known of the user. A token may be missing only for a moment, so the holds wait for the next. */
     fun learned(earlier: Identity?, isFinal: Boolean) {
-        if (earlier != null) all.forEach { if (it !in heldBack) heldBack[it] = earlier }
+        if (earlier != null) (all - sinceLogout.orEmpty()).forEach { if (it !in heldBack) heldBack[it] = earlier }
+        if (earlier != null || (isFinal && hasUser)) sinceLogout = null
+        if (!hasUser && !links.settings.login.identity.isBlank) sinceLogout = sinceLogout ?: HashSet()
         if (isFinal) {
             for (hold in heldBack.filterValues { !it.matches(links.settings.login.identity) }.keys) {
                 keys[hold.subject]?.previous = null
