@@ -8,7 +8,7 @@ private struct DamagedStore: Store {
     func names() -> [String] { ["out-000000000001-a", "out-000000000002-b"] }
 
     func read(_ name: String) throws -> Data? {
-        if name == "meta" { return nil }
+        guard names().contains(name) else { return nil }
         if name.hasSuffix("a") { throw POSIXError(.EIO) }
         return Data(#"{"op":{"op":"pub","subject":"/chat","mid":"b"}}"#.utf8)
     }
@@ -113,18 +113,32 @@ enum Promises {
     /// Ben publishes into Anna's store before a node has said whom his token names. That was later written as Anna's.
     static func anotherUsersPublishIsRemoved() async throws {
         let store = MemoryStore()
-        store.entries["out-000000000001-a"] = Data(#"{"op":{"op":"pub","subject":"/chat","mid":"a"}}"#.utf8)
-        try OutboxStore(store).claim(for: Identity(user: "anna"))
+        let part = StorePart(store, key: "anna")
+        try part.write(Data(#"{"op":{"op":"pub","subject":"/chat","mid":"a"}}"#.utf8), to: "out-000000000001-a")
+        try OutboxStore(part).claim(for: Identity(user: "anna"))
         let before = store.entries
-        let client = try Tidewire(["ws://127.0.0.1/ws"], store: store, transport: NoNetwork()) { "opaque" }
+        let client = try Tidewire(["ws://127.0.0.1/ws"], store: store, storeKey: "anna", transport: NoNetwork()) { "t" }
         client.parts.links.pause()
         let answer = client.enqueue("/chat", value: .text("by Ben"))
         for await pending in client.pending where pending.count == 2 { break }
-        client.parts.account.authenticated("opaque", answer: try Op(JSON(ArraySlice(#"{"user":"ben"}"#.utf8))))
+        client.parts.account.authenticated("t", answer: try Op(JSON(ArraySlice(#"{"user":"ben"}"#.utf8))))
         let error = await answer.result.failure as? TidewireError
         await client.close()
         precondition(error?.code == .otherUser && error?.value == .text("by Ben"), "it is not refused with its content")
         precondition(store.entries == before, "the store has \(store.entries)")
+    }
+
+    static func keysWriteAtTheSameTime() {
+        let folder = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
+        defer { try? FileManager.default.removeItem(at: folder) }
+        DispatchQueue.concurrentPerform(iterations: 2) { number in
+            let part = StorePart(FileStore(folder), key: "\(number)")
+            let data = Data(repeating: UInt8(number), count: 40_000)
+            for _ in 0..<50 {
+                precondition((try? part.write(data, to: "meta")) != nil, "a write has failed")
+                precondition((try? part.read("meta")) == data, "a key does not read what it has written")
+            }
+        }
     }
 
     /// An app's own store may pass its calls on to a `FileStore`, and rely on that to make room.
