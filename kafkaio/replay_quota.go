@@ -12,7 +12,8 @@ import (
 const (
 	// quotaSeconds is for how long Kafka averages a client's use, by default.
 	quotaSeconds = 11
-	// minFetchRate keeps replays going after a throttle that they have not caused, as when the feed catches up.
+	// minFetchRate keeps replays going after a throttle that they have not caused, as when the feed catches up, and
+	// after a large fetch at a low rate.
 	minFetchRate = 1.0
 )
 
@@ -29,6 +30,7 @@ type fetchPacer struct {
 	mu       sync.Mutex
 	served   [quotaSeconds]servedSecond
 	pauseEnd time.Time // The last throttle ends then.
+	latest   time.Time // The next fetch may start then, whatever the rates say.
 	// Each fetch counts towards both rates. If it counted only towards the cheaper one, a mix would exceed both.
 	fetches, bytes pacedRate
 	overrun        int // This is the size of the last answer that exceeded its limit, because a batch comes whole.
@@ -87,8 +89,9 @@ func (p *fetchPacer) tryStart(maxBytes int) (pacedFetch, time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, f := time.Now(), pacedFetch{maxBytes, max(maxBytes, p.overrun)}
-	left := min(p.fetches.next.Sub(now), p.bytes.next.Sub(now))
+	left := min(p.fetches.next.Sub(now), p.bytes.next.Sub(now), p.latest.Sub(now))
 	if left <= 0 {
+		p.latest = now.Add(time.Second / minFetchRate)
 		p.fetches.charge(1, now, p.pauseEnd)
 		p.bytes.charge(f.expected, now, p.pauseEnd)
 	}
@@ -127,6 +130,6 @@ func (p *fetchPacer) answered(f pacedFetch, bytes int, throttle time.Duration) {
 		p.bytes.perSecond = max(1, float64(bytes)/quotaSeconds/2)
 	}
 	if end := now.Add(throttle); end.After(p.pauseEnd) {
-		p.pauseEnd, p.fetches.next, p.bytes.next = end, end, end
+		p.pauseEnd, p.latest, p.fetches.next, p.bytes.next = end, end, end, end
 	}
 }

@@ -195,3 +195,23 @@ func TestAMixOfFetchesLeavesEitherQuotaToTheFeed(t *testing.T) {
 		})
 	}
 }
+
+// Small fetches use up the rate of fetches, and a large one that of bytes. The next must still start within a second.
+func TestPacerAllowsAFetchEachSecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newFetchPacer()
+		for range 22 {
+			p.answered(pacedFetch{}, 100_000, 0)
+		}
+		p.answered(pacedFetch{}, 0, time.Second)
+		time.Sleep(time.Second)
+		for i := range 300 {
+			size, began := []int{1 << 20, 100}[min(1, i%100)], time.Now()
+			f, err := p.wait(t.Context(), size)
+			if took := time.Since(began); err != nil || took > time.Second {
+				t.Fatalf("fetch %d has waited for %v: %v", i, took, err)
+			}
+			p.answered(f, size, 0)
+		}
+	})
+}
