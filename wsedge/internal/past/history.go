@@ -284,7 +284,7 @@ func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
 func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *cache.Log, start timeStart) error {
 	reader := c.svc.NewLogReader(c.who, log, &c.op.Subject)
 	defer reader.Close()
-	reader.needs = c.expectedRecords(p, 0)
+	reader.needs, reader.readAhead = c.expectedRecords(p, 0), min(maxReadAhead, c.limit+1)
 	reader.Seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
 	collect := func(batch bridge.Replayed) (bridge.Position, error) {

@@ -227,7 +227,10 @@ func (t *keyTail) fetch(ctx context.Context, step *port.Earlier, isFirst bool) e
 
 func (t *keyTail) read(ctx context.Context, reader *LogReader, step *port.Earlier, isFirst bool) error {
 	s, first := t.search, step.List[0]
-	reader.needs = bridge.Offset(len(step.List))
+	reader.needs = step.List[len(step.List)-1].Offset - first.Offset + 1
+	if t.hasMissed { // Compaction has probably removed most candidates, and one fetch for each would end the search.
+		reader.maxGap = wholeFetchBytes
+	}
 	reader.Seek(first.Before, &bridge.Resolution{Offset: first.Offset}, t.epoch)
 	reader.ahead = step.Candidates
 	var records []foundRecord

@@ -43,11 +43,11 @@ func (f *fetcher) replay(ctx context.Context, from bridge.Offset, before func(co
 	// The Backend fetches and decodes in one call, and only the decoding needs the CPU.
 	computing := waitctx.OnResume(f.cpu.UntilWait(ctx), f.cpu.Yield)
 	return q.reads.svc.Backend.Replay(computing, q.tp, from, f.size, before, func(fetched bridge.Replayed) error {
+		f.pace.Read(replayedBytes(fetched))
+		counter.Add(int64(fetched.Fetched))
 		if ctx.Err() != nil { // The Backend has then not waited for schemas, so keys and values may be undecoded.
 			return ctx.Err()
 		}
-		f.pace.Read(replayedBytes(fetched))
-		counter.Add(int64(fetched.Fetched))
 		if HeadEpoch(q.log) != q.epoch {
 			return errNewEpoch
 		}

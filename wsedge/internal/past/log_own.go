@@ -58,7 +58,7 @@ func (r *LogReader) subjectReads() *subjectReads {
 	}
 	q, key := r.reads.queueOf(r), subjectKey{r.subject.Kind, string(r.subject.Key)}
 	if q.subjects[key] == nil {
-		q.subjects[key] = &subjectReads{subjectKey: key, queue: q}
+		q.subjects[key] = &subjectReads{subjectKey: key, queue: q, demand: demand{from: r.offset}}
 	}
 	r.own = q.subjects[key]
 	r.own.readers++
@@ -80,7 +80,6 @@ func (r *LogReader) leaveSubject() {
 	s.readers--
 	if s.readers == 0 {
 		s.cancel()
-		s.demand = demand{}
 		s.remove(func(f *ownFetch) bool { return f.batches == nil })
 	}
 }
@@ -128,7 +127,7 @@ func (r *LogReader) request() (first *ownFetch) {
 		return f
 	}
 	for fetches, bytes := 0, 0.0; len(list) > 0 && fetches < r.readAhead && bytes < wholeFetchBytes; fetches++ {
-		run := s.queue.sizes.nextRun(list)
+		run := s.queue.sizes.nextRun(list, r.maxGap)
 		f, i := s.find(list[0])
 		// A fetch that has failed or was evicted is repeated only when the reader needs it.
 		if f == nil && (first == nil || list[0].After.After(r.requested)) {

@@ -24,6 +24,7 @@ import (
 type indexedTopic struct {
 	oneTopic
 	keys, records, perBatch bridge.Offset
+	compacted               bridge.Offset // Key 0 has no records before this offset, although the index names them.
 	value                   []byte
 	delay                   func(from bridge.Offset) time.Duration
 	lacksSchema             atomic.Bool
@@ -79,6 +80,7 @@ func (k *indexedTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from
 			return err
 		}
 		k.fetches.Add(1)
+		k.bytes.Add(max(int64(bytes), k.batchBytes())) // Kafka sends them also if the fetch is cancelled.
 		k.mostUnderWay.Store(max(k.mostUnderWay.Load(), k.underWay.Add(1)))
 		select {
 		case <-time.After(k.delay(from)):
@@ -94,10 +96,11 @@ func (k *indexedTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from
 			At: beforeOffset(end), Fetched: max(bytes, int(k.batchBytes())), LacksSchema: k.lacksSchema.Load(),
 			Sizes: port.BatchSizes{Batches: 1, Bytes: float64(k.batchBytes()), Offsets: float64(k.perBatch)},
 		}
-		k.bytes.Add(int64(fetched.Fetched))
 		for ; from < end; from++ {
 			record := bridge.Record{Offset: from, Key: strconv.AppendInt(nil, int64(from%k.keys), 10), Value: k.value}
-			fetched.Records = append(fetched.Records, bridge.ReplayedRecord{Record: record, Pos: beforeOffset(from + 1)})
+			if from%k.keys > 0 || from >= k.compacted {
+				fetched.Records = append(fetched.Records, bridge.ReplayedRecord{Record: record, Pos: beforeOffset(from + 1)})
+			}
 		}
 		if err := emit(fetched); err != nil {
 			return err
@@ -218,6 +221,43 @@ func TestWhatReadersCostKafka(t *testing.T) {
 			})
 		})
 	}
+}
+
+// In a small topic, one scan is cheaper than the fetches of many rooms, whether they open together or one by one.
+func TestRoomsOfASmallTopicShareScans(t *testing.T) {
+	for _, apart := range []time.Duration{0, time.Millisecond, 20 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			const keys, last, rooms = 1000, 20, 200
+			r, topic := newIndexedRoom(t, keys, 2*last)
+			var readers sync.WaitGroup
+			for i := range bridge.Offset(rooms) {
+				readers.Go(func() {
+					if err := topic.open(r, i*337%keys, last); err != nil {
+						t.Error(err)
+					}
+				})
+				time.Sleep(apart)
+			}
+			readers.Wait()
+			fetches, scans := topic.fetches.Load(), float64(topic.bytes.Load())/(keys*last*512)
+			t.Logf("%v apart: %d fetches, and the bytes of %.1f scans", apart, fetches, scans)
+			if fetches > rooms*last/5 || scans > 3 {
+				t.Error("that is too much")
+			}
+		})
+	}
+}
+
+// A search goes through hundreds of versions that compaction has removed, without a fetch for each.
+func TestASearchPassesCompactedVersions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, topic := newIndexedRoom(t, 100, 400)
+		topic.compacted = topic.records - topic.keys
+		page, oe := r.svc.LastPage(t.Context(), &protocol.Op{Subject: *keySubject(0), Last: 20})
+		if oe != nil || len(page.Frames) != 1 || page.More || page.Limited != "" {
+			t.Errorf("after %d fetches: %+v, %v", topic.fetches.Load(), page, oe)
+		}
+	})
 }
 
 // An answer of the index has only some of a dense key's candidates. Readers that share a pass must stay on it when they

@@ -47,8 +47,8 @@ type run struct {
 	mayOverlap bool
 }
 
-// nextRun returns the first run of a list. Its candidates are less than a batch or minFetchBytes apart.
-func (b *batchSizes) nextRun(list []port.Candidate) run {
+// nextRun returns the first run of a list. Its candidates are less than a batch apart, or at most maxGap bytes.
+func (b *batchSizes) nextRun(list []port.Candidate, maxGap float64) run {
 	if !b.isKnown() {
 		return run{list: list[:1], size: oneBatch, bytes: minFetchBytes, mayOverlap: true}
 	}
@@ -56,7 +56,7 @@ func (b *batchSizes) nextRun(list []port.Candidate) run {
 	r := run{list: list[:1], size: oneBatch, bytes: max(batch, minFetchBytes)}
 	for n := 1; n < len(list); n++ {
 		apart := list[n].Offset - list[n-1].Offset
-		if float64(apart) >= b.Offsets/b.Batches && b.between(0, apart) > minFetchBytes {
+		if float64(apart) >= b.Offsets/b.Batches && b.between(0, apart) > maxGap {
 			break
 		}
 		span := b.between(list[0].Offset, list[n].Offset)
@@ -75,7 +75,7 @@ func (b *batchSizes) nextRun(list []port.Candidate) run {
 // A demand is the part of a partition that a subject's readers need.
 type demand struct {
 	from, to bridge.Offset
-	density  float64 // Their own fetches cost this fraction of a scan.
+	density  float64 // Their own fetches have cost up to this fraction of a scan.
 }
 
 // prefersScan reports whether the reader should join the passes up to the end of its candidates: if its own fetches,
@@ -89,22 +89,22 @@ func (r *LogReader) prefersScan() bool {
 	}
 	cost := 0.0
 	for list := r.ahead.List; len(list) > 0; {
-		run := q.sizes.nextRun(list)
+		run := q.sizes.nextRun(list, r.maxGap)
 		if f, _ := s.find(list[0]); f == nil {
 			cost += run.bytes
 		}
 		list = list[len(run.list):]
 	}
 	density := cost / max(q.sizes.between(from, to), wholeFetchBytes)
-	if s.demand.to == 0 {
-		s.demand.from = from
-	}
 	// The subject is probably as dense after its candidates. Otherwise a pass would lose its readers at their ends.
-	s.demand = demand{min(from, s.demand.from), max(to, min(r.end, from+r.needs)), density}
+	s.demand = demand{min(from, s.demand.from), max(to, min(r.end, from+r.needs)), max(density, s.demand.density)}
+	// A short scan stays among the recent batches, so it would also have served the readers that have just left.
+	isShort := q.sizes.between(from, to)*float64(len(r.reads.queues)) < maxRecentBytes/2
 	total, sampled := 0.0, 0
 	for _, other := range q.subjects {
-		d := other.demand
-		total += min(density, d.density) * float64(max(0, min(to, d.to)-max(from, d.from))) / float64(to-from)
+		if d := other.demand; other.readers > 0 || isShort {
+			total += min(density, d.density) * float64(max(0, min(to, d.to)-max(from, d.from))) / float64(to-from)
+		}
 		sampled++
 		if sampled == maxSampled {
 			break

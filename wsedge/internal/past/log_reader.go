@@ -49,6 +49,7 @@ type LogReader struct {
 	fetch      *ownFetch       // The reader goes through this one's batches, unless it is nil.
 	requested  bridge.Position // The reader has read ahead up to here.
 	readAhead  int             // It may have so many fetches under way.
+	maxGap     float64         // One fetch may have so many bytes between two candidates.
 	hasFetched bool            // The reader has chosen its own fetches, and not a pass.
 
 	wait readerWait // guarded by sharedReads.mu
@@ -92,7 +93,7 @@ func (svc *Service) NewLogReader(who rights.User, log *cache.Log, subject *proto
 	return &LogReader{
 		reads: svc.reads, who: who, log: log, subject: subject, got: make(chan error, 1),
 		tp:  bridge.TopicPartition{Topic: log.Topic(), Partition: log.Partition()},
-		cpu: svc.permit(who, listPriority{}), needs: math.MaxInt32, readAhead: maxReadAhead,
+		cpu: svc.permit(who, listPriority{}), needs: math.MaxInt32, readAhead: maxReadAhead, maxGap: minFetchBytes,
 	}
 }
 
