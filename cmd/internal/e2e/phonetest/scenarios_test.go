@@ -19,12 +19,14 @@ import (
 	"github.com/coder/websocket"
 )
 
-// notForPhones are the scenarios of what these clients do in another way, by their numbers.
+// notForPhones are the scenarios of what these clients do in another way, by their numbers or names.
 var notForPhones = map[string]string{
 	"06":             "they do not check prev: the node reports each loss as a gap",
 	"17 24 27 30 31": "a client is one user, whose token comes from a function",
 	"32 36 42 76 81": "subscriptions that overlap get a connection each",
 	"35 40":          "they keep looking for a node that is new enough, and report each old one",
+
+	"98-a-hold-after-another-user": "they connect again when a node names another user: see hold-after-a-logout",
 }
 
 // TestScenarios runs the scenarios of all clients (clients/README.md), and those for phones.
@@ -41,7 +43,7 @@ func TestScenarios(t *testing.T) {
 			name := strings.TrimSuffix(filepath.Base(file), ".txt")
 			passed := t.Run(name, func(t *testing.T) {
 				for numbers, why := range notForPhones {
-					if slices.Contains(strings.Fields(numbers), name[:2]) {
+					if numbers == name || slices.Contains(strings.Fields(numbers), name[:2]) {
 						t.Skip(why)
 					}
 				}
