@@ -1,3 +1,4 @@
+import { now } from './clock.js';
 import { newID } from './id.js';
 import type { Items } from './store-items.js';
 import { Tabs } from './tabs.js';
@@ -7,6 +8,8 @@ import { claimsOf, isSame, keptClaims, merged, type Identity } from './user.js';
 const KEYLESS = 'tidewire//';
 // This item has the form of an owner, so that clients without a key stay out of a part that is half moved.
 const MARKER = 'session/moving';
+// After this time, a publish that the store fails to read no longer blocks the move, and so the key's whole part.
+const UNREADABLE_TIMEOUT_MS = 5000;
 
 /** A part is what the store has under one prefix. */
 interface Part {
@@ -40,6 +43,7 @@ function isProven(owner: Identity, who: Identity, storeKey: string): boolean {
  * 3. No item of the key's part is overwritten, because it is either the newer one or the copy from before a crash.
  * 4. The client uses its part only after `_run` has resolved. Otherwise it could send a publish whose original is still
  *    there, and a later move would bring that publish back.
+ * 5. A publish that cannot be read stays behind with the marker, so the key's next client tries it again.
  *
  * @internal
  */
@@ -47,6 +51,8 @@ export class KeylessMove {
   private _from: Items;
   private _isDue = (): boolean => true;
   private _running: Promise<void> | undefined;
+  private _failingSince = new Map<string, number>(); // Reading each of these items has failed since this time.
+  private _endedSessions: string[] = []; // This client has deleted these sessions of its user.
 
   /** `moved` is called after a move, before `_run` resolves. */
   constructor(private _to: Items, private _storeKey: string, private _format: number, private _tokens: Tokens, private _moved: () => void) {
@@ -60,11 +66,17 @@ export class KeylessMove {
   }
 
   /** Deletes the items for a logout, if they are this key's. Their owner goes last, so that nobody else gets a rest. */
-  _discard(): Promise<void> {
-    return this._ifOwned(async ({ _keys: keys }) => {
-      for (const key of keys.filter((one) => !isOwnerItem(one))) await this._from._delete(key);
-      await this._deleteOwner(keys);
+  async _discard(): Promise<void> {
+    await this._ifOwned(async (from) => {
+      for (const key of from._keys.filter((one) => !isOwnerItem(one))) await this._from._delete(key);
+      await this._deleteOwner(from);
     });
+    if (!this._endedSessions.length) return;
+    // A tab of an earlier release would go on showing the user's lists, and would store its publishes again.
+    const tabs = new Tabs(KEYLESS, () => {});
+    tabs._join();
+    tabs._broadcast({ logout: this._endedSessions });
+    tabs._leave();
   }
 
   private async _ifOwned(job: (from: Part, to: Part) => Promise<void>): Promise<void> {
@@ -90,7 +102,8 @@ export class KeylessMove {
     else this._isDue = () => false;
   }
 
-  private async _move({ _keys: keys, _owner: owner = {} }: Part, to: Part): Promise<void> {
+  private async _move(from: Part, to: Part): Promise<void> {
+    const { _keys: keys, _owner: owner = {} } = from;
     const write = (items: Items, key: string, text: string): Promise<unknown> => twice(() => items._write(key, text)).catch(async () => {
       // The store is probably full, and lists can be downloaded again.
       for (const list of keys.filter(isListItem)) await this._from._delete(list);
@@ -105,19 +118,32 @@ export class KeylessMove {
       await write(this._to, session ? `${session}/owner` : `session/${newID()}`, text);
     }
     const others = keys.filter((key) => !isOwnerItem(key) && !isListItem(key));
+    let isComplete = true;
     for (const key of [...others, ...keys.filter(isListItem)]) {
-      const text = await twice(() => this._from._read(key)).catch((error: unknown) => {
-        if (!isListItem(key)) throw error;
-      });
+      const text = await twice(() => this._from._read(key)).catch((error: unknown) => this._giveUp(key, error));
+      if (text === false && !isListItem(key)) {
+        isComplete = false;
+        continue;
+      }
       if (text && !(await this._to._read(key))) await write(this._to, key, text);
       await this._from._delete(key);
     }
-    await this._deleteOwner(keys);
+    if (isComplete) await this._deleteOwner(from);
     this._moved();
   }
 
-  private async _deleteOwner(keys: string[]): Promise<void> {
-    for (const key of [...keys.filter((one) => isOwnerItem(one) && one !== MARKER), MARKER]) await this._from._delete(key);
+  /** Returns false if the move goes on without an item that cannot be read, and throws if it must wait for it. */
+  private _giveUp(key: string, error: unknown): false {
+    const since = this._failingSince.get(key) ?? now();
+    this._failingSince.set(key, since);
+    if (!isListItem(key) && now() - since < UNREADABLE_TIMEOUT_MS) throw error;
+    return false;
+  }
+
+  private async _deleteOwner({ _keys: keys, _owner: owner = {} }: Part): Promise<void> {
+    const sessions = keys.filter((one) => isOwnerItem(one) && one !== MARKER);
+    if (!isNobody(owner)) this._endedSessions.push(...sessions);
+    for (const key of [...sessions, MARKER]) await this._from._delete(key);
   }
 
   /** Returns the key to which a move has begun. */

@@ -117,6 +117,41 @@ test('one failed call of the move loses nothing', async (t) => {
   }
 });
 
+test('a publish that cannot be read blocks the move only for a while, and is kept for its owner', async (t) => {
+  const store = memoryStore(itemsOf(OWNED));
+  const damaged = keysOf(store, 'out').find((key) => store.items.get(key).includes('second'));
+  const getItem = (key) => (key === damaged ? Promise.reject(new Error('too long')) : store.getItem(key));
+  const { open } = await device(t, store);
+  const first = open({ store: { ...store, getItem }, storeKey: 'anna', token: jwt('anna') });
+  await sleep(1000);
+  assert.equal(first.shows(), NOTHING);
+  await eventually('the others', () => first.shows() === WHOLE.replace('second,', ''));
+  await first.close();
+  const ben = open({ storeKey: 'ben', token: jwt('ben') });
+  await opened(ben);
+  assert.equal(ben.shows(), NOTHING);
+  await ben.logout();
+  const second = open({ storeKey: 'anna', token: jwt('anna') });
+  await eventually('whole', () => second.shows() === WHOLE);
+  assert.equal(keyless(store.items).size, 0);
+});
+
+test("a logout after the move reaches the user's tabs of an earlier release, but none without a login", async (t) => {
+  const earlierTab = new BroadcastChannel('tidewire//');
+  t.after(() => earlierTab.close());
+  const logouts = [];
+  earlierTab.onmessage = ({ data }) => data.logout && logouts.push(data.logout);
+  const { open } = await device(t);
+  for (const name of [OWNERLESS, OWNED]) {
+    const k = open({ store: memoryStore(itemsOf(name)), storeKey: 'anna', token: jwt('anna') });
+    await eventually('whole', () => k.shows() === WHOLE);
+    await k.logout();
+  }
+  await eventually('a logout', () => logouts.length);
+  const sessions = keysOf(memoryStore(itemsOf(OWNED)), 'session').map((key) => key.replace('tidewire//', ''));
+  assert.deepEqual(logouts, [sessions.sort()]);
+});
+
 test('a full store gives up its lists to move the publishes', async (t) => {
   const store = memoryStore(itemsOf(OWNED));
   const [list] = keysOf(store, 'list');
