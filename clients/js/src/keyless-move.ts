@@ -19,7 +19,8 @@ interface Part {
 }
 
 const isOwnerItem = (key: string): boolean => key.startsWith('session/');
-const isListItem = (key: string): boolean => /^(list|used|more)\//.test(key);
+/** @internal */
+export const isListItem = (key: string): boolean => /^(list|used|more)\//.test(key);
 const isNobody = (who: Identity): boolean => !who.user && !Object.keys(claimsOf(who)).length;
 const twice = <T>(call: () => Promise<T>): Promise<T> => call().catch(call);
 

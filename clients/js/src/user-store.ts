@@ -1,6 +1,6 @@
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
-import { KeylessMove } from './keyless-move.js';
+import { isListItem, KeylessMove } from './keyless-move.js';
 import type { Store } from './store.js';
 import { Items } from './store-items.js';
 import { StoreWatchdog } from './store-watchdog.js';
@@ -147,6 +147,18 @@ export class UserStore {
   /** Records the client's user as the owner, unless the store belongs to somebody else. */
   _claim(): Promise<string> {
     return this._enqueue('session', () => this._ensureOwner(false));
+  }
+
+  /**
+   * Records the user whom a node has named in a part without a key, unless that has an owner or publishes. The next page
+   * would otherwise store this user's publishes until a node answers, and any user's key would get them.
+   */
+  async _claimKeyless(): Promise<void> {
+    const owner = JSON.stringify({ format: FORMAT, ...this._tokens._who });
+    const keys = (await this._items._list()).filter((key) => !isListItem(key));
+    if (!keys.every((key) => key.startsWith('session/'))) return;
+    for (const session of keys) await this._readOwner(session);
+    if (isBlank(this._owner)) await this._items._write(`session/${newID()}`, owner);
   }
 
   /** Returns the current session. If it differs from an earlier result, the store was wiped in between. */

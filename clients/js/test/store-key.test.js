@@ -284,6 +284,24 @@ test("a cookie's user ends the use of a store without a key, and only this clien
   assert.deepEqual(withoutUsage(store.items), withoutUsage(itemsOf(OWNERLESS)));
 });
 
+test("after a node has named a cookie's user, a store without a key takes no publish that another key could get", async (t) => {
+  const store = memoryStore();
+  const { node, open } = await device(t, store);
+  node.isDown = false;
+  const online = open({ WebSocket: behindProxy('anna') });
+  await eventually('her name', () => [...store.items.values()].some((text) => text.includes('"user":"anna"')));
+  await online.close();
+  node.isDown = true;
+  const offline = open({ WebSocket: behindProxy('anna') });
+  offline.publish('/t/a', 1, { mid: 'hers' }).catch(() => {});
+  await eventually('the error', () => offline.errors.some((e) => /storeKey/.test(e.message)));
+  await offline.close();
+  assert.deepEqual(keysOf(store, 'out'), []);
+  const ben = open({ storeKey: 'ben', WebSocket: behindProxy('ben') });
+  await opened(ben);
+  assert.equal(ben.shows(), NOTHING);
+});
+
 test("with a key, a cookie's user has a store", async (t) => {
   const store = memoryStore(itemsOf(OPAQUE));
   const { node, open } = await device(t, store);
