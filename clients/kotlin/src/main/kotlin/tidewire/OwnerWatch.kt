@@ -19,7 +19,10 @@ internal class OwnerWatch(private val links: Links, private val userStore: UserS
             while (true) {
                 val token = if (links.isPaused) null else runCatching { login.token() }.getOrNull()
                 ensureActive()
-                if (token != null && token != login.confirmed) askNode()
+                if (token != null && token != login.confirmed) {
+                    // Only a node knows for sure whom a token names.
+                    links.first.ready?.renew() ?: links.first.add(this@OwnerWatch)
+                }
                 delay(backoff.nextMs())
             }
         }
@@ -28,11 +31,6 @@ internal class OwnerWatch(private val links: Links, private val userStore: UserS
     fun stop() {
         asking?.cancel()
         links.leave(links.first, this)
-    }
-
-    /** Only a node knows for sure whom a token names. */
-    private fun askNode() {
-        links.first.ready?.renew() ?: links.first.add(this)
     }
 
     override fun opened(connection: Connection): Unit = links.leave(links.first, this)

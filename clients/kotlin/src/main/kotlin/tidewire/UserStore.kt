@@ -2,7 +2,6 @@ package tidewire
 
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Deferred
-import kotlinx.coroutines.Job
 import kotlinx.coroutines.async
 import kotlinx.coroutines.sync.Mutex
 import kotlinx.coroutines.sync.withLock
@@ -45,7 +44,7 @@ internal class UserStore(
     private val listCache = part?.let { ListCache(it, settings.platform::now) }
     private val mutex = Mutex() // The mutex is fair, so jobs keep their order.
     private val move = part?.let { KeylessMove(it, settings) }
-    private var firstToken: Job? = null
+    private val firstToken by lazy { settings.login.askEarly() }
     private var userGeneration = 0 // This counter rises with each call of `changed`.
     private var storedOwner: Identity? = null // META names this owner.
 
@@ -108,36 +107,23 @@ internal class UserStore(
         reload()
     }
 
-    fun <T> read(forLists: Boolean = false, job: ListCache.() -> T): Deferred<Result<T?>> =
-        enqueue(forLists) { listCache, check ->
-            check()
-            blocking { listCache.job() }
-        }
+    fun <T> read(forLists: Boolean = false, job: ListCache.() -> T): Deferred<Result<T?>> = enqueue(forLists, job = job)
 
     fun <T> write(forLists: Boolean = false, job: ListCache.() -> T): Deferred<Result<T?>> =
-        enqueue(forLists) { listCache, check ->
-            check()
-            claim(listCache)
-            check()
-            blocking { listCache.job() }
-        }
+        enqueue(forLists, isWrite = true, job = job)
 
     /** Runs a job even if the store is locked. It serves only to delete what this client should not have written. */
-    fun despiteLock(job: Store.() -> Unit): Deferred<Result<Unit?>> =
-        enqueue(isForced = true) { listCache, _ -> blocking { listCache.store.job() } }
+    fun despiteLock(job: Store.() -> Unit): Deferred<Result<Unit?>> = enqueue(isForced = true) { store.job() }
 
     /**
      * Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
      * and no refused publish is sent again.
      */
-    fun erase(): Deferred<Result<Unit?>> = enqueue(forLists = true) { listCache, check ->
-        check()
-        blocking {
-            val names = listCache.store.names() - META
-            (OUTBOX_PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
-                .forEach(listCache.store::delete)
-            listCache.store.delete(META)
-        }
+    fun erase(): Deferred<Result<Unit?>> = enqueue(forLists = true) {
+        val names = store.names() - META
+        (OUTBOX_PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
+            .forEach(store::delete)
+        store.delete(META)
     }
 
     /** Returns when all earlier jobs have finished. */
@@ -145,8 +131,9 @@ internal class UserStore(
 
     private fun <T> enqueue(
         forLists: Boolean = false,
+        isWrite: Boolean = false,
         isForced: Boolean = false,
-        job: suspend (ListCache, check: () -> Unit) -> T,
+        job: ListCache.() -> T,
     ): Deferred<Result<T?>> = settings.scope.async(start = CoroutineStart.UNDISPATCHED) {
         if (listCache == null) return@async Result.success(null)
         val (user, lock) = userGeneration to lockGeneration
@@ -155,15 +142,16 @@ internal class UserStore(
             runCatching {
                 if (exists && !isRead) open(listCache.store)
                 move?.finish()
-                if (exists || isForced) job(listCache) { if (isDenied()) throw lockedError() } else null
+                if (!exists && !isForced) return@runCatching null
+                if (isWrite && !isDenied()) claim(listCache)
+                if (isDenied() && !isForced) throw lockedError()
+                blocking { listCache.job() }
             }.onFailure { if (!isDenied()) settings.report(it.withCode("storage")) }
         }
     }
 
     private suspend fun open(store: Store) {
-        val asking = firstToken ?: settings.login.askEarly()
-        firstToken = asking
-        withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { asking?.join() }
+        withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { firstToken?.join() }
         if (move?.open(settings.login.identity) == false) return leaveIfKeyless()
         val meta = blocking { retryOnce { store.read(META) } }?.let(::parseMeta)
         check((meta?.number("format") ?: 0) <= FORMAT) { "the store has a newer format: update the app" }
