@@ -150,8 +150,8 @@ export class UserStore {
   }
 
   /**
-   * Records the user whom a node has named in a part without a key, unless that has an owner or publishes. The next page
-   * would otherwise store this user's publishes until a node answers, and any user's key would get them.
+   * Records the user whom a node has named in a part without a key, unless that has an owner or publishes. The next
+   * page would otherwise store this user's publishes until a node answers, and any user's key would get them.
    */
   async _claimKeyless(): Promise<void> {
     const owner = JSON.stringify({ format: FORMAT, ...this._tokens._who });

@@ -190,7 +190,7 @@ func TestWhatReadersCostKafka(t *testing.T) {
 		"200 in one room":     {40_000, 60, 200, 1, false, last, last * batch, maxReadAhead},
 		"a lone burst":        {1, 1000, 1, 1, false, 2, 5 * batch, 1},
 		"a lone dense key":    {50, 1000, 1, 1, true, 32, 50_000 * 512 * 11 / 10, 1},
-		// One scan has 25 fetches. Each reader may first fetch one batch, because the node does not know their size yet.
+		// One scan has 25 fetches. Each reader may first fetch one batch, to learn their size.
 		"a dense crowd": {500, 100, 200, 200, true, 200 + 100, 50_000 * 512 * 13 / 10, 64},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -391,7 +391,7 @@ func TestReadersChangeBetweenOwnFetchesAndPasses(t *testing.T) {
 	for seed := range uint64(12) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
-			r, topic := newIndexedRoom(t, 20+bridge.Offset(random.IntN(80)), 600)
+			r, topic := newIndexedRoom(t, 100+bridge.Offset(random.IntN(150)), 600)
 			topic.perBatch = 1 + bridge.Offset(random.IntN(100))
 			topic.delay = func(from bridge.Offset) time.Duration { return time.Duration(1+from%7) * time.Millisecond }
 			var readers sync.WaitGroup

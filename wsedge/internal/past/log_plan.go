@@ -13,6 +13,8 @@ const (
 	minFetchBytes = 32 << 10
 	// scanCost is how many times its bytes a scan costs, because its readers wait for each other's records.
 	scanCost = 1.5
+	// Above maxOwnDensity, even a lone replay scans: that costs few more bytes, and later readers can share them.
+	maxOwnDensity = 0.75
 	// maxSampled is from how many of a partition's subjects the demand of all is estimated.
 	maxSampled = 256
 )
@@ -98,6 +100,9 @@ func (r *LogReader) prefersScan() bool {
 	density := cost / max(q.sizes.between(from, to), wholeFetchBytes)
 	// The subject is probably as dense after its candidates. Otherwise a pass would lose its readers at their ends.
 	s.demand = demand{min(from, s.demand.from), max(to, min(r.end, from+r.needs)), max(density, s.demand.density)}
+	if density > maxOwnDensity && r.needs >= r.end-from {
+		return true
+	}
 	// A short scan stays among the recent batches, so it would also have served the readers that have just left.
 	isShort := q.sizes.between(from, to)*float64(len(r.reads.queues)) < maxRecentBytes/2
 	total, sampled := 0.0, 0

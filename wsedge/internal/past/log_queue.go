@@ -14,8 +14,8 @@ import (
 // sharedReads has what the readers of each partition share: the queue of those that wait, the passes that fetch for
 // them, the fetches for single subjects, and the batches that were fetched last.
 //
-// The memory of batches has three limits: maxRecentBytes for each recentList, a fetch for each permit of Service.replays, and a batch for
-// each permit of keptBatches.
+// The memory of batches has three limits: maxRecentBytes for each recentList, a fetch for each permit of
+// Service.replays, and a batch for each permit of keptBatches.
 type sharedReads struct {
 	svc *Service
 	// longFetches has half as many permits as Service.replays, so a short replay finds one of those free, and few fetches
