@@ -15,6 +15,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/subject"
@@ -37,6 +39,7 @@ func newIndexedRoom(t *testing.T, keys, each bridge.Offset) (*room, *indexedTopi
 	topic := &indexedTopic{keys: keys, records: keys * each, perBatch: 32, value: make([]byte, 512)}
 	topic.delay = func(bridge.Offset) time.Duration { return 2 * time.Millisecond }
 	r.svc.Backend = topic
+	r.svc.replayPace = limits.NewReplayRate(128<<20, mono.Now) // The default depends on the machine's cores.
 	r.log.Reset(beforeOffset(topic.records))
 	return r, topic
 }
