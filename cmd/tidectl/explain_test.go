@@ -170,11 +170,14 @@ func TestExplainNamesWhyAnOrderIsMissing(t *testing.T) {
 	s.connect(0, "hana", "/mine/42/*", `"subject":"/mine/42/*"`)
 	s.explain("/orders/17 -user hana", "is older than the subscription of hana")
 
-	for i := range 40 { // more than the sockets take
-		s.write("events", fmt.Sprint(i), `{"note":"`+strings.Repeat("x", 500_000)+`"}`)
+	// Partitions have no common order, so the small record must be sent before the large ones fill the sockets.
+	s.write("events", "small", `{}`)
+	s.explain("/events/small -user gus", "Nothing holds the record back from gus")
+	for range 40 {
+		s.write("events", "large", `{"note":"`+strings.Repeat("x", 500_000)+`"}`)
 	}
-	s.explain("/events/39 -user gus", "takes no data and is ")
-	s.explain("/events/0 -user gus", "app or its network takes no data")
+	s.explain("/events/large -user gus", "takes no data and is ")
+	s.explain("/events/small -user gus", "app or its network takes no data")
 
 	for _, ws := range s.clients { // or the node would wait for them
 		_ = ws.CloseNow()
