@@ -8,15 +8,10 @@ final _running = <Object?, Future<void>>{};
 Object? _place(Store? store) => store is FileStore ? store.folder : store;
 
 /// Records that [store] is being emptied until [logout] completes.
-Future<void> noteLogout(Store? store, Future<void> logout) async {
-  final place = _place(store);
+Future<void> noteLogout(Store? store, Future<void> logout) {
   final over = logout.catchError((Object _) {});
-  if (place != null) _running[place] = over;
-  try {
-    await logout;
-  } finally {
-    _running.removeWhere((_, running) => running == over);
-  }
+  if (store != null) _running[_place(store)] = over;
+  return logout.whenComplete(() => _running.removeWhere((_, running) => running == over));
 }
 
 /// Completes when the logout that is emptying [store] has ended, if there is one.

@@ -202,9 +202,7 @@ final class Account {
                 isSwitch: isOtherUser || isNewOwner || !isOpening && hasFlipped,
                 mustReconnect: isOtherUser || !wasAwaiting,
                 endsOutbox: isNewOwner || (isOpening ? isOtherUser : hasLockChanged)))
-        let jobs = waiting
-        waiting = []
-        for job in jobs { whenDecided(job) }
+        for job in exchange(&waiting, with: []) { whenDecided(job) }
     }
 
     private func waitForOwner() {

@@ -122,7 +122,7 @@ final class Outbox: Rider {
 
     private func load() {
         guard !isOver else { return }
-        userStore.useForOutbox {
+        userStore.use(forOutbox: true) {
             try $0.loadEntries()
         } then: { [self, loadGeneration] result in
             guard !isOver, loadGeneration == self.loadGeneration else { return }
@@ -232,7 +232,7 @@ final class Outbox: Rider {
             return done(false)
         }
         entry.stage = .ending
-        userStore.useForOutbox { [key = entry.key] in
+        userStore.use(forOutbox: true) { [key = entry.key] in
             try $0.remove(key)
         } then: { [self] result in
             if result.failure == nil {
@@ -331,7 +331,7 @@ final class Outbox: Rider {
     }
 
     private func save(_ entry: OutboxEntry, then: @escaping @Engine @Sendable (TidewireError?) -> Void) {
-        userStore.useForOutbox { [key = entry.key, data = entry.stored] in
+        userStore.use(forOutbox: true) { [key = entry.key, data = entry.stored] in
             try $0.save(data, as: key)
         } then: {
             then($0.failure)
@@ -441,7 +441,7 @@ final class Outbox: Rider {
                 mid: entry.mid, partition: partition, offset: offset, position: try answer["pos"].map(Position.init),
                 isDuplicate: answer.flag("duplicate") == true)
             entry.done(.success(acked))
-            userStore.useForOutbox { [key = entry.key] in try $0.discard(key) }
+            userStore.use(forOutbox: true) { [key = entry.key] in try $0.discard(key) }
             return remove(entry)
         }
         let error = answer.error
@@ -466,7 +466,7 @@ final class Outbox: Rider {
         }
         entry.stage = .ending
         entry.refusal = error
-        userStore.useForOutbox { [key = entry.key, data = entry.stored, brief = entry.storedWithoutMessage] in
+        userStore.use(forOutbox: true) { [key = entry.key, data = entry.stored, brief = entry.storedWithoutMessage] in
             try $0.markRefused(key, as: data, orAs: brief)
         } then: { [self] result in
             guard result.failure == nil else {
@@ -516,7 +516,7 @@ final class Outbox: Rider {
 
     private func markSent(_ request: OutboxEntry) {
         guard !isOver, request.stage != .ending else { return }
-        userStore.useForOutbox { [key = request.key, data = request.stored] in
+        userStore.use(forOutbox: true) { [key = request.key, data = request.stored] in
             try $0.markSent(key, as: data)
         } then: { [self] result in
             request.isStoredAsSent = result.failure == nil
@@ -579,7 +579,7 @@ final class Outbox: Rider {
     /// Deletes a request whose reply is no longer needed.
     func finish(_ request: OutboxEntry) {
         guard !isOver, request.stage != .ending else { return }
-        userStore.useForOutbox { [key = request.key] in try $0.discard(key) }
+        userStore.use(forOutbox: true) { [key = request.key] in try $0.discard(key) }
         remove(request)
     }
 

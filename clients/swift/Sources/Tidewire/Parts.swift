@@ -173,7 +173,7 @@ final class Parts {
     }
 
     private func checkpoint() {
-        userStore.useForOutbox { try $0.repair() }
+        userStore.use(forOutbox: true) { try $0.repair() }
         lists.each { $0.checkpoint() }
     }
 

@@ -39,7 +39,7 @@ final class Refusals {
     func dismiss(_ mid: String, then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
         guard !isOver else { return done(TidewireError(.closed, "the client is closed, or its user has changed")) }
         let keys = entries.filter { $0.has(mid) }.map(\.key)
-        userStore.useForOutbox { outboxStore in
+        userStore.use(forOutbox: true) { outboxStore in
             for key in keys { try outboxStore.remove(key) }
         } then: { [self] result in
             if result.failure == nil { entries.removeAll { keys.contains($0.key) } }
@@ -52,6 +52,6 @@ final class Refusals {
 
     private func discard(_ entry: OutboxEntry) {
         entries.removeAll { $0 === entry }
-        userStore.useForOutbox { [key = entry.key] in try $0.discard(key) }
+        userStore.use(forOutbox: true) { [key = entry.key] in try $0.discard(key) }
     }
 }

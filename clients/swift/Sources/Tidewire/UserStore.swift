@@ -4,6 +4,7 @@ import Foundation
 /// the same order.
 @Engine
 final class UserStore {
+    typealias Job<T> = @Sendable (OutboxStore) throws -> T
     typealias Then<T> = @Engine @Sendable (Result<T?, TidewireError>) -> Void
 
     let report: @Engine @Sendable (TidewireError) -> Void
@@ -29,20 +30,13 @@ final class UserStore {
 
     /// Runs a job after the earlier ones. If there is no store or it is not open, the job is skipped and the result is
     /// nil.
-    func use<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
-        if isOpen { run(job, then: then) } else { whenIdle { then(.success(nil)) } }
-    }
-
-    /// Works like ``use(_:then:)``, for a job of the outbox.
-    func useForOutbox<T: Sendable>(
-        _ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }
-    ) {
-        if isOpenToOutbox { run(job, then: then) } else { whenIdle { then(.success(nil)) } }
+    func use<T: Sendable>(forOutbox: Bool = false, _ job: @escaping Job<T>, then: @escaping Then<T> = { _ in }) {
+        if forOutbox ? isOpenToOutbox : isOpen { run(job, then: then) } else { whenIdle { then(.success(nil)) } }
     }
 
     /// Runs a job even if the store is not open. A failure is also reported to the app, unless the previous job failed
     /// in the same way.
-    func run<T: Sendable>(_ job: @escaping @Sendable (OutboxStore) throws -> T, then: @escaping Then<T> = { _ in }) {
+    func run<T: Sendable>(_ job: @escaping Job<T>, then: @escaping Then<T> = { _ in }) {
         queue.async { [self, move, outboxStore = exists ? outboxStore : nil] in
             let result = Result { try outboxStore.flatMap { try move?.finish() == true ? job($0) : nil } }
                 .mapError(TidewireError.init(ofStore:))
@@ -68,7 +62,7 @@ final class UserStore {
         guard repairing == nil else { return }
         repairing = after(backoff.next()) { [self] in
             repairing = nil
-            useForOutbox { try $0.repair() }
+            use(forOutbox: true) { try $0.repair() }
         }
     }
 }
