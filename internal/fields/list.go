@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
@@ -163,16 +164,22 @@ func (l *List) ShowsWhole(n Name) bool {
 	return b != nil && b.whole
 }
 
-// Revision is not empty if the list cuts otherwise than in release 01220a2f, in which names did not lead
-// into a text. It goes into hashes beside String.
-func (l *List) Revision() string {
+// Revision is not empty if the list shows otherwise than in release 01220a2f, in which names did not lead
+// into a text, and the author was always hidden. It goes into hashes beside String.
+func (l *List) Revision() (revision string) {
 	for _, field := range l.root.fields {
 		if !field.whole {
-			return " revision 1"
+			revision = " revision 1"
 		}
 	}
-	return ""
+	if l.ShowsAuthor() {
+		revision += " author"
+	}
+	return revision
 }
+
+// ShowsAuthor reports whether clients see the header in which a node names the publisher.
+func (l *List) ShowsAuthor() bool { return l.headers[port.HeaderUser] }
 
 // ShowsHeader reports whether clients see a header.
 func (l *List) ShowsHeader(name string) bool { return l.headers[name] }

@@ -21,8 +21,10 @@ func (t StartTime) Ago(d time.Duration) int64 { return max(0, t.Asked-d.Millisec
 
 // A Reach says how far back the answer to a StartTime or to Last goes. The zero value means that neither was applied.
 type Reach struct {
-	// Last is that of the op. If its search had to stop, LastLimited has the reason.
+	// Last is that of the op. LastMore says that scrolling back may find earlier records. If the search had to stop,
+	// LastLimited has the reason.
 	Last        int
+	LastMore    bool
 	LastLimited string
 
 	IsSet bool // The op has a StartTime.

@@ -117,17 +117,21 @@ func (s *misconfigurations) bypassed(c *Config, ofUsers, anonymous []string) {
 	}
 }
 
-// cutAndWritten finds topics that apps write, but do not see as Kafka has them.
+// cutAndWritten finds topics that apps write, but do not see as Kafka has them. It leaves out a projection that names
+// the author, because that is the only way to show who has published.
 func (s *misconfigurations) cutAndWritten(c *Config) {
 	const remedy = "Let apps publish their edits to another topic, from which your backend applies them"
 	const erases = "apps see only a part of %s, and may publish to %s: one that writes a row back erases the hidden fields and headers"
 	for _, pattern := range c.Fields.Patterns() {
-		if slices.Contains(c.PublishTopics.Patterns(), pattern.Text) {
+		if slices.Contains(c.PublishTopics.Patterns(), pattern.Text) && !pattern.List.ShowsAuthor() {
 			s.add("TIDEWIRE_FIELDS", remedy, erases, pattern.Text, pattern.Text)
 		}
 	}
 	projected := slices.DeleteFunc(c.PublishTopics.Names(), func(topic string) bool { return !c.Fields.Has(topic) })
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(projected, c.Fields.Names()...)))) {
+		if c.Fields.Of(name).ShowsAuthor() {
+			continue
+		}
 		topic := name
 		if i := slices.IndexFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == name }); i >= 0 {
 			topic = c.Mappings[i].Source

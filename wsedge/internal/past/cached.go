@@ -13,7 +13,7 @@ import (
 )
 
 // Cached returns cached records of a subject: the first ones, those after a position, or the newest
-// in reverse order.
+// in reverse order, also before a position.
 func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Past, oe *protocol.Error) {
 	view, oe := svc.view(ctx, op)
 	if oe != nil {
@@ -28,9 +28,28 @@ func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Pas
 	if op.Reverse {
 		n = op.History
 	}
+	isAfter, isBefore := op.Resumed && !op.Reverse, op.Resumed && op.Reverse
+	var upTo bridge.Position
+	if isBefore {
+		if upTo, oe = svc.endBefore(ctx, op, logs); oe != nil {
+			return m, oe
+		}
+	}
+	parts := make([]history.Part, len(logs))
+	for i, l := range logs {
+		parts[i] = history.Part{Log: l, Bounds: l.Bounds()}
+	}
+	page := parts
+	if isBefore { // The answer's position is still that of the whole history.
+		page = []history.Part{parts[0]}
+		page[0].Bounds.End = parts[0].Bounds.Start
+		if end, isCached := logs[0].Seek(upTo); isCached {
+			page[0].Bounds.End = min(end, parts[0].Bounds.End)
+		}
+	}
 	cpu := svc.cpu.Permit(sched.Subscription, sched.User(rights.UserIn(ctx)))
 	cpu.Await(ctx)
-	parts := history.Newest(cpu, &op.Subject, nil, n, logs)
+	history.NewestWithin(cpu, &op.Subject, nil, n, page)
 	cpu.Release()
 	for _, part := range parts {
 		m.At = append(m.At, protocol.PartitionPosition{Partition: part.Log.Partition(), Position: part.Bounds.Head})
@@ -40,7 +59,7 @@ func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Pas
 		// where the history starts.
 		m.At[0].Position = parts[0].Bounds.Base
 	}
-	if op.Resumed {
+	if isAfter {
 		if oe := svc.seekAll(ctx, op, parts, m.At); oe != nil {
 			return m, oe
 		}
@@ -54,7 +73,7 @@ func (svc *Service) Cached(ctx context.Context, op *protocol.Op) (m protocol.Pas
 		}
 	}
 	m.Read = func(emit func(protocol.PastRecord) *protocol.Error) *protocol.Error {
-		return svc.readPast(cpu, op, parts, emit)
+		return svc.readPast(cpu, op, page, emit)
 	}
 	return m, nil
 }
@@ -99,6 +118,33 @@ func (svc *Service) seekAll(ctx context.Context, op *protocol.Op, parts []histor
 	return nil
 }
 
+// endBefore returns the position up to which a history in reverse has records: just before the client's offset.
+func (svc *Service) endBefore(ctx context.Context, op *protocol.Op, logs []*cache.Log) (bridge.Position, *protocol.Error) {
+	if len(logs) != 1 || op.Resume[0].Partition != logs[0].Partition() {
+		return bridge.Position{}, protocol.SeveralPartitions()
+	}
+	tp := bridge.TopicPartition{Topic: op.Subject.Topic, Partition: logs[0].Partition()}
+	since, base, previous := op.Resume[0].Position, logs[0].Bounds().Base, op.NextOffset-2
+	end, err := svc.Backend.Follow(ctx, tp, since, previous)
+	var how bridge.Resolution
+	if err == nil {
+		how, err = svc.Backend.Resolve(ctx, tp, end)
+	}
+	// Follow goes only forwards, but an app may send its subscription's epoch with the offset of an older record.
+	if err == nil && how.Verdict != bridge.Lost && end == since && since.After(base) {
+		if end, err = svc.Backend.Follow(ctx, tp, base, previous); err == nil {
+			how, err = svc.Backend.Resolve(ctx, tp, end)
+		}
+	}
+	if err != nil {
+		return end, protocol.Unavailable("cannot look up the position now; try again", err)
+	}
+	if how.Verdict == bridge.Lost {
+		return end, &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "the records before this position are no longer known: leave out since"}
+	}
+	return end, nil
+}
+
 func notCached() *protocol.Error {
 	return &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "the records after this position are no longer cached: subscribe from it, or leave out since"}
 }
@@ -125,7 +171,7 @@ func (svc *Service) readPast(cpu *sched.Permit, op *protocol.Op, parts []history
 			return protocol.Unavailable("records left the cache while they were read; try again", err)
 		}
 		// The reader skips first records that were evicted since the seek, and the client would not notice.
-		if isFirst && op.Resumed && slices.ContainsFunc(parts, func(p history.Part) bool { return p.Log.Bounds().Start > p.From }) {
+		if isFirst && op.Resumed && !op.Reverse && slices.ContainsFunc(parts, func(p history.Part) bool { return p.Log.Bounds().Start > p.From }) {
 			return notCached()
 		}
 		if len(frame) == 0 {

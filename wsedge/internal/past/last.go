@@ -50,7 +50,10 @@ func (svc *Service) openLast(ctx context.Context, op *protocol.Op, view bridge.T
 	if oe != nil {
 		return nil, oe
 	}
-	o := &Opening{Reach: protocol.Reach{Last: op.Last, LastLimited: s.explain()}}
+	o := &Opening{Reach: protocol.Reach{Last: op.Last, LastMore: s.mayHaveMore(), LastLimited: s.explain()}}
+	if s.isFull && o.Reach.LastLimited == "" && (s.lacksRoom || slices.ContainsFunc(s.tails, (*keyTail).mayLackRecords)) {
+		o.Reach.LastMore = true // The subscription is complete, so only the next page says why records are missing.
+	}
 	for _, t := range s.tails {
 		st := Start{Partition: t.log.Partition(), Log: t.log, Pos: t.start, ResolvedIn: t.epoch}
 		st.seek(st.Pos, nil)
@@ -172,6 +175,11 @@ func (s *keySearch) run(ctx context.Context, view bridge.TopicView) error {
 	defer s.releasePermits()
 	if err := s.openTails(ctx, view); err != nil {
 		return err
+	}
+	if view.DerivesTombstones && !s.op.Resumed {
+		if err := s.stopIfRowHasLeft(ctx); err != nil {
+			return err
+		}
 	}
 	s.fetchesLeft.Store(int64(spareFetches + 2*(s.op.Last+len(s.tails))))
 	for !s.isFull {
@@ -312,7 +320,7 @@ func (s *keySearch) explain() (reason string) {
 			reason, because = t.limited, stoppedBecause[t.limited]
 			break
 		}
-		if reason == port.LastNoIndex { // Another partition's reason would hide records that the cluster serves.
+		if isGap(reason) && t.limited != port.LastNoIndex { // Another partition's reason would hide the loss.
 			continue
 		}
 		if len(t.records) == 0 && t.limited != "" && (isAtEnd || t.limited == port.LastNoIndex && len(s.tails) > 1) {
@@ -329,10 +337,19 @@ func (s *keySearch) explain() (reason string) {
 		gap := t.passedGap()
 		if gap != "" && (s.keepsFrames || !s.isFull) { // A subscription gets the gaps among its records.
 			s.op.Warnings.Add("Some records are missing (" + gap + "): subscribe with since to see where.")
-			return cmp.Or(reason, gap)
+			if !isGap(reason) {
+				reason = gap
+			}
+			break
 		}
 	}
 	return reason
+}
+
+// isGap reports whether a reason says that the result lacks records which the cluster serves or has served. Clients
+// report a gap only for such a reason.
+func isGap(reason string) bool {
+	return reason != "" && reason != port.SinceStart && reason != port.SinceLimit
 }
 
 // before returns the position of a reader that lacks the record at a position, and has all earlier ones.

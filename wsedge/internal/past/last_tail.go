@@ -68,6 +68,9 @@ func (t *keyTail) isPostponed() bool {
 
 func (t *keyTail) mayHaveMore() bool { return len(t.records) > 0 || !t.isStopped || t.isPostponed() }
 
+// mayLackRecords reports whether the tail has met a limit or a gap.
+func (t *keyTail) mayLackRecords() bool { return t.limited != "" || t.passedGap() != "" }
+
 // cursor returns the position up to which the key's records have not been taken.
 func (t *keyTail) cursor() bridge.Position {
 	if len(t.records) > 0 {

@@ -7,6 +7,7 @@ import (
 
 	cf "github.com/centrifugal/protocol"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
@@ -40,8 +41,8 @@ func filterNode(n *cf.FilterNode, room *int) (to filter.Node, err error) {
 		to.Key = "subject"
 	case strings.HasPrefix(n.Key, tagOurs+"key."):
 		to.Key = strings.Clone(n.Key[len(tagOurs):])
-	case strings.HasPrefix(n.Key, tagOurs):
-		return to, protocol.BadRequest("tagsFilter: " + n.Key + " cannot be in a filter: of Tidewire's own tags, use only " + tagSubject + " and " + tagOurs + "key.FIELD")
+	case strings.HasPrefix(n.Key, tagOurs) && n.Key != bridge.HeaderUser:
+		return to, protocol.BadRequest("tagsFilter: " + n.Key + " cannot be in a filter: of Tidewire's own tags, use only " + tagSubject + ", " + bridge.HeaderUser + " and " + tagOurs + "key.FIELD")
 	default:
 		to.Key = "header." + n.Key
 	}

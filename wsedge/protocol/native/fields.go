@@ -19,19 +19,22 @@ func (e *FrameEncoder) Cuts(topic string) bool { return e.lists.Has(topic) }
 
 // appendListed appends the listed part of a record's value and headers. In the place of a value that
 // cannot be cut it says that the key has left, so that no list keeps the key's previous value.
+// That keeps its author, because a client could otherwise publish without one.
 func appendListed(dst []byte, format Format, list *fields.List, r *bridge.Record) []byte {
-	value := r.Value
+	value, isCut := r.Value, true
 	if value != nil {
-		var ok bool
-		if value, ok = list.Cut(make([]byte, 0, min(len(value), 512)), value); !ok {
-			return append(dst, `,"null":true,"left":true`...)
-		}
+		value, isCut = list.Cut(make([]byte, 0, min(len(value), 512)), value)
 	}
 	var headers []bridge.Header
 	for _, h := range r.Headers {
-		if list.ShowsHeader(h.Key) {
+		if list.ShowsHeader(h.Key) && (isCut || h.Key == bridge.HeaderUser) {
 			headers = append(headers, h)
 		}
 	}
-	return appendHeaders(appendValue(dst, format, value), headers)
+	if isCut {
+		dst = appendValue(dst, format, value)
+	} else {
+		dst = append(dst, `,"null":true,"left":true`...)
+	}
+	return appendHeaders(dst, headers, true)
 }

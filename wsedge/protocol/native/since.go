@@ -1,6 +1,7 @@
 package native
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -27,6 +28,7 @@ func appendReach(dst []byte, reach protocol.Reach) []byte {
 	}
 	if reach.Last > 0 {
 		dst = appendNumber(dst, "last", int64(reach.Last))
+		dst = strconv.AppendBool(append(dst, `,"last_more":`...), reach.LastMore)
 	}
 	if reach.LastLimited != "" {
 		dst = appendField(dst, "last_limited", reach.LastLimited)
