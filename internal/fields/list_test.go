@@ -180,3 +180,12 @@ func BenchmarkCut(b *testing.B) {
 		dst, _ = l.Cut(dst[:0], value)
 	}
 }
+
+// Release 0.11.0 accepted the author's header and hid it, so its frames and ETags must not count as this release's.
+func TestShowingTheAuthorChangesTheHashes(t *testing.T) {
+	for text, want := range map[string]string{"a|header.b": "", "a|header.tidewire-user": " author", "a.b|header.tidewire-user": " revision 1 author"} {
+		if list, err := ParseList(text); err != nil || list.Revision() != want {
+			t.Errorf("%s has the revision %q, want %q: %v", text, list.Revision(), want, err)
+		}
+	}
+}

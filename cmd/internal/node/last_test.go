@@ -162,6 +162,9 @@ func TestLastAndBeforeGiveEachRecordOnce(t *testing.T) {
 				}
 				head, page := getHistory(t, c.addr(node), url.Values{"subject": {subject}, "last": {strconv.Itoa(n)}})
 				wantMessages(t, "GET of "+subject, page, max(1, newest-n+1), newest)
+				if subbed.LastMore == nil || *subbed.LastMore != (n < newest) || head.Get("Tidewire-More") != strconv.FormatBool(n < newest) {
+					t.Errorf("the last %d of %d records of %s: %+v, %v", n, newest, subject, subbed, head)
+				}
 
 				for limit, before := range map[int]string{1: vectorText(subbed.At), 2: head.Get("Tidewire-Before")} {
 					arrivals := 3
@@ -183,7 +186,7 @@ func TestLastAndBeforeGiveEachRecordOnce(t *testing.T) {
 		_, subbed := events.next()
 		event, first := events.next()
 		wantMessages(t, "a stream that resumes", append([]*frame{first}, openStream(t, c.addr(3), event.id, query).backlog(1)...), r.written-4, r.written)
-		if subbed.Last != 5 {
+		if subbed.Last != 5 || subbed.LastMore == nil || !*subbed.LastMore {
 			t.Errorf("a stream begins with %+v", subbed)
 		}
 		fromURL := dial(t, c.addr(1)+"/ws?"+query.Encode()+"&_=") // The last parameter takes the path that dial appends.
@@ -252,6 +255,10 @@ func TestLastReachesWhatAResumeReaches(t *testing.T) {
 				wantMessages(t, subject, msgs, first, r.written)
 				if subbed.LastLimited != reason || !strings.Contains(fmt.Sprint(subbed.Warnings), advice) {
 					t.Errorf("%s: want %q and %q: %+v", subject, reason, advice, subbed)
+				}
+				// A client asks for no further page without last_more, so it would never learn the reason.
+				if exact, _ := subLast(t, c.addr(0), subject, max(1, len(msgs))); *subbed.LastMore || !*exact.LastMore && exact.LastLimited != reason {
+					t.Errorf("%s: want %q or more: %+v, and with no room for more %+v", subject, reason, subbed, exact)
 				}
 				subbed, msgs = subLast(t, c.addr(0), subject, 1)
 				head, earlier, _ := scrollBack(t, c, subject, vectorText(subbed.At), 2, func() {})

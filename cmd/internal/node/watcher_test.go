@@ -53,6 +53,7 @@ type frame struct {
 	Since        *int64   `json:"since"`
 	SinceLimited string   `json:"since_limited"`
 	Last         int      `json:"last"`
+	LastMore     *bool    `json:"last_more"`
 	LastLimited  string   `json:"last_limited"`
 	Warnings     []string `json:"warnings"`
 }

@@ -14,7 +14,6 @@ func (s *keySearch) stopIfRowHasLeft(ctx context.Context) error {
 	defer list.end()
 	for _, t := range s.tails {
 		q := stateQuery(&s.op.Subject, t.log.Partition(), bridge.Position{})
-		q.Again = true // The client has not asked for a state, so the query does not count as one.
 		if _, err := list.next(ctx, q); err != nil || list.records > 0 {
 			return err
 		}

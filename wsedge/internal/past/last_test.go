@@ -75,3 +75,28 @@ func TestASearchEndsAfterItsFetches(t *testing.T) {
 	}
 	t.Errorf("the pages have reached only %v", op.Resume)
 }
+
+// endsAtTheStart has no record of any key, and its search ends at the cluster's start after unreadable records.
+type endsAtTheStart struct {
+	oneTopic
+	gap string
+}
+
+func (k endsAtTheStart) Earlier(_ context.Context, _ bridge.TopicPartition, _ []byte, at bridge.Position, _ int) (port.Earlier, error) {
+	return port.Earlier{Candidates: port.Candidates{AtEnd: at}, From: positionBefore(0), Gap: k.gap, Stops: true, Limited: port.SinceStart}, nil
+}
+
+// Clients report no gap for the cluster's start, so that reason must not hide lost records.
+func TestTheStartHidesNoGap(t *testing.T) {
+	for gap, want := range map[string]string{"": port.SinceStart, bridge.ReasonUnreadable: bridge.ReasonUnreadable} {
+		r := newRoom(t)
+		r.svc.Backend = endsAtTheStart{gap: gap}
+		r.log.Reset(positionBefore(10))
+		subject, _ := protocol.ParseSubject("/t/k")
+		view, _ := r.svc.Backend.Topic("t")
+		o, oe := r.svc.openLast(t.Context(), &protocol.Op{Subject: subject, Last: 5}, view)
+		if oe != nil || o.Reach.LastLimited != want || o.Reach.LastMore {
+			t.Errorf("with the gap %q, want the reason %q and no more: %+v, %v", gap, want, o, oe)
+		}
+	}
+}

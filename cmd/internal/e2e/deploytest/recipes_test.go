@@ -104,9 +104,10 @@ func TestRecipeForMyProjectsFromATable(t *testing.T) {
 }
 
 // The rule checks the room in the key. A mapping that took the room from the value showed Eva's message in the
-// room that she named there.
+// room that she named there. Release 0.11.0 advised these settings.
 func TestMemberCannotPostIntoAnotherRoom(t *testing.T) {
-	n := startRecipe(t, "Rooms in which members publish", 0)
+	n := startWithSettings(t, recipe(t, "Rooms that a backend writes", 0)+
+		"TIDEWIRE_KAFKA_PUBLISH_TOPICS=messages\nTIDEWIRE_MEMBER_PUB='/messages/{room}/${sub}/* if /members/${sub}/{room}'")
 	n.write("members", "anna/board", "{}")
 	n.write("members", "eva/lobby", "{}")
 	n.waitList("eva", "/chat/lobby/*", "")
@@ -197,14 +198,24 @@ type recipeNode struct {
 // startRecipe starts a node with one of the blocks of settings below a heading.
 func startRecipe(t *testing.T, heading string, block int) recipeNode {
 	t.Helper()
+	return startWithSettings(t, recipe(t, heading, block))
+}
+
+func recipe(t *testing.T, heading string, block int) (settings string) {
+	t.Helper()
 	_, section, _ := strings.Cut(exactText(t, root+"docs/authentication.md"), "\n### "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
 	blocks := regexp.MustCompile("(?ms)^```ini\n(.*?)^```$").FindAllStringSubmatch(section, -1)
 	if block >= len(blocks) {
 		t.Fatalf("the page has %d blocks of settings under %q", len(blocks), heading)
 	}
+	return blocks[block][1]
+}
+
+func startWithSettings(t *testing.T, settings string) recipeNode {
+	t.Helper()
 	brokers := kafkatest.Fake(t).Brokers()
-	cfg := checkedConfig(t, brokers[0], blocks[block][1])
+	cfg := checkedConfig(t, brokers[0], settings)
 	cfg.Log = zerolog.Nop()
 	for topic := range strings.SplitSeq(os.Getenv("TIDEWIRE_KAFKA_TOPICS"), ",") {
 		if err := kafkatest.Admin(brokers).CreateTopic(t.Context(), topic, 1, 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
