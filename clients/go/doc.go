@@ -50,6 +50,8 @@
 //	room, err := client.Subscribe(ctx, "/chat/7", tidewire.SubOptions{Last: 50})
 //	page, err := room.Earlier(ctx, 50) // page.Records, page.HasMore
 //
+// [Subscription.HasEarlier] says whether there may be more, and [Subscription.LastLimited] why a search had to stop.
+//
 // # Filters
 //
 // With [SubOptions.Filter] only records that match come, such as open orders:

@@ -29,13 +29,56 @@ type EarlierPage struct {
 type scrollback struct {
 	turn    chan struct{} // The running call of Earlier has its one slot.
 	before  Vector        // The next page ends here.
-	isDone  bool          // A page has said that there are no more.
-	limited string        // That page has given this reason.
+	hasMore *bool         // A node has last said this about the records up to there. It is nil if none has.
+	limited string        // That node has given this reason.
+	starts  int
+	stored  Vector // The Store has this cursor beside the vector.
 }
 
-// begin notes where a node has first started the subscription. One that starts with a topic gets all its records.
-func (b *scrollback) begin(at Vector) {
-	b.before, b.isDone = slices.Clone(at), slices.Equal(at, Vector{{}})
+// isTopicStart reports whether a vector is before all records, also of a topic that is created later.
+func isTopicStart(v Vector) bool { return slices.Equal(v, Vector{{}}) }
+
+// begin handles the subscription's first subbed, and each later one that is no resume.
+func (b *scrollback) begin(at Vector, a *answer, resumed bool) {
+	b.before, b.hasMore, b.limited = slices.Clone(at), a.LastMore, a.LastLimited
+	b.starts++
+	if resumed && b.stored != nil {
+		b.before = b.stored
+		if isTopicStart(b.stored) {
+			b.hasMore = new(false)
+		}
+	}
+}
+
+func (b *scrollback) isDone() bool { return b.hasMore != nil && !*b.hasMore }
+
+// cursor returns what to store. An end with a reason keeps its positions, so that a node can give the reason again.
+func (b *scrollback) cursor() Vector {
+	if b.isDone() && (b.limited == "" || len(b.before) == 0) {
+		return Vector{{}}
+	}
+	return slices.Clone(b.before)
+}
+
+// HasEarlier reports whether the key may have records before those that the subscription and Earlier have got. That is
+// not known until a node has said so, in its answer to Last or with a page. A node of 0.11.0 says it only with a page.
+func (s *Subscription) HasEarlier() (has, isKnown bool) {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	isKnown = s.back.hasMore != nil
+	return isKnown && *s.back.hasMore, isKnown
+}
+
+// LastLimited returns why the node's search for Last, or for the latest page of Earlier, had to stop, or "". For Last,
+// a reason other than "start" or "limit" also comes as a Gap.
+func (s *Subscription) LastLimited() string {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	return s.back.limited
+}
+
+func (s *Subscription) isPlainKey() bool {
+	return !s.opts.State && s.opts.Filter == "" && !strings.HasSuffix(s.subject, "/*")
 }
 
 // earlierAnswer is the answer to one GET /history with before.
@@ -46,8 +89,9 @@ type earlierAnswer struct {
 }
 
 // Earlier returns up to limit records, 1 to 1,000 or zero for 100, that precede all that the subscription and earlier
-// calls have delivered. The subject must be one key, without a Filter or State. It waits for a connection, and uses
-// GET /history, which a proxy must pass on beside /ws. Errors: *Error, that of ctx, or why the subscription has ended.
+// calls have delivered, with a Store also in earlier processes. With Resume it starts at that vector. The subject must
+// be one key, without a Filter, State or Conflate. It waits for a connection, and uses GET /history, which a proxy must
+// pass on beside /ws. Errors: *Error, that of ctx, or why the subscription has ended.
 // After a failed call the subscription continues, and the next call asks for the same page.
 func (s *Subscription) Earlier(ctx context.Context, limit int) (EarlierPage, error) {
 	page, err := s.earlier(ctx, cmp.Or(limit, 100))
@@ -61,8 +105,10 @@ func (s *Subscription) earlier(ctx context.Context, limit int) (EarlierPage, err
 	switch {
 	case limit < 1 || limit > maxLast:
 		return EarlierPage{}, &Error{Code: CodeBadRequest, Message: fmt.Sprintf("the limit is %d: use 1 to %d", limit, maxLast)}
-	case s.opts.State || s.opts.Filter != "" || strings.HasSuffix(s.subject, "/*"):
+	case !s.isPlainKey():
 		return EarlierPage{}, &Error{Code: CodeBadRequest, Message: "subscribe to one key, without a pattern, Filter or State"}
+	case s.opts.Conflate > 0:
+		return EarlierPage{}, &Error{Code: CodeBadRequest, Message: "the pages would miss the records that conflation skips: subscribe without Conflate"}
 	}
 	select {
 	case s.back.turn <- struct{}{}:
@@ -81,21 +127,24 @@ func (s *Subscription) earlier(ctx context.Context, limit int) (EarlierPage, err
 func (s *Subscription) searchEarlier(ctx context.Context, limit int) (earlierAnswer, error) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	if s.back.isDone {
-		return earlierAnswer{EarlierPage: EarlierPage{Limited: s.back.limited}}, s.end
-	}
-	before := s.back.before
-	for {
+	before, start := s.back.before, s.back.starts
+	for !s.back.isDone() && !isTopicStart(s.back.before) {
 		got, err := s.loadEarlier(ctx, before, limit)
-		if err != nil {
+		switch {
+		case err != nil:
 			return earlierAnswer{}, err
-		}
-		if len(got.Records) > 0 || !got.HasMore || slices.Equal(got.before, before) {
-			s.back.before, s.back.isDone, s.back.limited = got.before, !got.HasMore, got.Limited
+		case start != s.back.starts: // The page's cursor belongs to the old start.
+			before, start = s.back.before, s.back.starts
+		case len(got.Records) > 0 || !got.HasMore || slices.Equal(got.before, before):
+			s.back.before, s.back.hasMore, s.back.limited = got.before, new(got.HasMore), got.Limited
+			s.keep.due = true
 			return got, nil
+		default:
+			before = got.before
 		}
-		before = got.before
 	}
+	s.back.hasMore = new(false)
+	return earlierAnswer{EarlierPage: EarlierPage{Limited: s.back.limited}}, s.end
 }
 
 // loadEarlier gets one answer, over any number of connections. mu is held, but not during a request or a wait.

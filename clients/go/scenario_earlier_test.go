@@ -96,12 +96,24 @@ func (r *scenario) earlier(name, of, text string) error {
 		ctx, cancel := context.WithTimeout(r.ctx, cmp.Or(time.Duration(o.TimeoutMS)*time.Millisecond, time.Hour))
 		defer cancel()
 		page, err := s.Earlier(ctx, o.Limit)
-		events <- earlierEvent(page, err)
+		events <- earlierEvent(s, page, err)
 	})
 	return nil
 }
 
-func earlierEvent(page tidewire.EarlierPage, err error) appEvent {
+// withProgress adds to an event what the subscription says about earlier records at this moment.
+func withProgress(fields map[string]any, s *tidewire.Subscription) map[string]any {
+	fields["has_earlier"], fields["last_limited"] = nil, nil
+	if has, isKnown := s.HasEarlier(); isKnown {
+		fields["has_earlier"] = has
+	}
+	if reason := s.LastLimited(); reason != "" {
+		fields["last_limited"] = reason
+	}
+	return fields
+}
+
+func earlierEvent(s *tidewire.Subscription, page tidewire.EarlierPage, err error) appEvent {
 	refused, isRefused := errors.AsType[*tidewire.Error](err)
 	switch {
 	case isRefused:
@@ -120,5 +132,5 @@ func earlierEvent(page tidewire.EarlierPage, err error) appEvent {
 	if page.Limited != "" {
 		limited = page.Limited
 	}
-	return appEvent{"returned", plain(map[string]any{"values": values, "more": page.HasMore, "limited": limited})}
+	return appEvent{"returned", plain(withProgress(map[string]any{"values": values, "more": page.HasMore, "limited": limited}, s))}
 }

@@ -356,7 +356,7 @@ func (r *scenario) subscribe(name, subject, text string) error {
 				r.ended(name, err)
 				return
 			}
-			r.item(name, item)
+			r.item(name, s, item)
 		}
 	})
 	return nil
@@ -377,20 +377,21 @@ func (r *scenario) ended(name string, err error) {
 	}
 }
 
-func (r *scenario) item(name string, item tidewire.Item) {
+func (r *scenario) item(name string, s *tidewire.Subscription, item tidewire.Item) {
+	tell := func(kind string, fields map[string]any) { r.tell(name, kind, withProgress(fields, s)) }
 	switch item := item.(type) {
 	case *tidewire.Record:
-		r.tell(name, "msg", asMsg(item))
+		tell("msg", asMsg(item))
 	case *tidewire.Live:
-		r.tell(name, "live", map[string]any{})
+		tell("live", map[string]any{})
 	case *tidewire.Resumed:
-		r.tell(name, "recovered", map[string]any{"node": item.Node, "previous": item.Previous, "at": item.At})
+		tell("recovered", map[string]any{"node": item.Node, "previous": item.Previous, "at": item.At})
 	case *tidewire.Gap:
 		lost := []any{}
 		for _, l := range item.Lost {
 			lost = append(lost, map[string]any{"partition": l.Partition, "from": []uint64{l.From.Epoch, l.From.Seqno}, "to": []uint64{l.To.Epoch, l.To.Seqno}})
 		}
-		r.tell(name, "gap", map[string]any{"reason": item.Reason, "at": item.At, "lost": lost})
+		tell("gap", map[string]any{"reason": item.Reason, "at": item.At, "lost": lost})
 	}
 }
 

@@ -49,6 +49,8 @@ func (o *SubOptions) startGap(a *answer) string {
 		field, isApplied, limited = "last", o.Last == 0 || a.Last != 0, a.LastLimited
 	}
 	switch {
+	case field == "last" && (limited == "start" || limited == "limit"):
+		return "" // These reasons name the start of what the cluster serves, so nothing is lost.
 	case limited != "":
 		return field + "_" + limited
 	case !isApplied:

@@ -23,7 +23,7 @@ const saveEvery = time.Second
 
 // keeping is the state of a subscription's vector in its store. Client.mu guards it.
 type keeping struct {
-	due    bool // the vector has changed since it was stored
+	due    bool // the vector or the cursor has changed since it was stored
 	failed bool // the last attempt has failed, so the next one is not made at once
 	last   time.Time
 }
@@ -42,13 +42,34 @@ func (s *Subscription) key() string {
 	return key
 }
 
+// cursorKey returns the name of the cursor of Earlier in the store.
+func (s *Subscription) cursorKey() string { return s.key() + "%cursor" }
+
+// load returns the stored vector, and notes the cursor that belongs to it.
 func (s *Subscription) load(ctx context.Context) (Vector, error) {
-	v, err := s.opts.Store.Load(ctx, s.key())
+	v, err := s.loadKey(ctx, s.key())
+	if v == nil || !s.isPlainKey() {
+		return v, err
+	}
+	cursor, err := s.loadKey(ctx, s.cursorKey())
+	// A cursor after the vector belongs to another one, and would repeat what the subscription delivers.
+	isAhead := slices.ContainsFunc(cursor, func(p Position) bool {
+		at, _ := v.At(p.Partition)
+		return p.After(at)
+	})
+	if len(cursor) > 0 && !isAhead {
+		s.back.stored = cursor
+	}
+	return v, err
+}
+
+func (s *Subscription) loadKey(ctx context.Context, key string) (Vector, error) {
+	v, err := s.opts.Store.Load(ctx, key)
 	if err == nil && v != nil {
 		v, err = checkVector(v)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: load %q: %w", ErrStore, s.key(), err)
+		return nil, fmt.Errorf("%w: load %q: %w", ErrStore, key, err)
 	}
 	return v, nil
 }
@@ -91,16 +112,31 @@ func (s *Subscription) save(ctx context.Context) error {
 	defer func() { <-s.saving }()
 	s.c.mu.Lock()
 	v, due := slices.Clone(s.given), s.keep.due
+	cursor := s.back.cursor()
+	hasMoved := s.isPlainKey() && !slices.Equal(cursor, s.back.stored)
 	s.keep = keeping{last: time.Now()}
 	s.c.mu.Unlock()
 	if !due || v == nil {
 		return nil
 	}
-	if err := s.opts.Store.Save(ctx, s.key(), v); err != nil {
+	// The cursor comes first, so that a crash cannot leave a new vector beside the cursor of an older start.
+	if hasMoved {
+		if err := s.saveKey(ctx, s.cursorKey(), slices.Clone(cursor)); err != nil {
+			return err
+		}
+		s.c.mu.Lock()
+		s.back.stored = cursor
+		s.c.mu.Unlock()
+	}
+	return s.saveKey(ctx, s.key(), v)
+}
+
+func (s *Subscription) saveKey(ctx context.Context, key string, v Vector) error {
+	if err := s.opts.Store.Save(ctx, key, v); err != nil {
 		s.c.mu.Lock()
 		s.keep.due, s.keep.failed = true, true
 		s.c.mu.Unlock()
-		return fmt.Errorf("%w: save %q: %w", ErrStore, s.key(), err)
+		return fmt.Errorf("%w: save %q: %w", ErrStore, key, err)
 	}
 	return nil
 }

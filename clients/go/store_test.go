@@ -3,6 +3,7 @@ package tidewire_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -148,4 +149,60 @@ func TestCloseWaitsForTheStore(t *testing.T) {
 		t.Errorf("%d is stored after Close, not 1", n)
 	}
 	loop.Wait()
+}
+
+// loggingStore is a VectorStore that notes the key of each Save.
+type loggingStore struct {
+	memoryStore
+	keys []string
+}
+
+func (l *loggingStore) Save(ctx context.Context, key string, v tidewire.Vector) error {
+	l.keys = append(l.keys, key)
+	return l.memoryStore.Save(ctx, key, v)
+}
+
+// The cursor of Earlier is saved before the vector, and only when it has changed.
+func TestCursorIsStored(t *testing.T) {
+	for _, test := range []struct {
+		name, subject string
+		hasVector     bool
+		cursor        tidewire.Vector
+		isReplaced    bool
+	}{
+		{name: "0.11.0 has stored none", subject: "/t/k", hasVector: true, isReplaced: true},
+		{name: "its vector is gone", subject: "/t/k", cursor: tidewire.Vector{{}}, isReplaced: true},
+		{name: "it is after its vector", subject: "/t/k", hasVector: true, cursor: tidewire.Vector{{Epoch: 999}}, isReplaced: true},
+		{name: "it is before its vector", subject: "/t/k", hasVector: true, cursor: tidewire.Vector{{}}},
+		{name: "a pattern has none", subject: "/t/*"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			cl := &tidewiretest.Cluster{}
+			c := start(t, cl, 1, nil)
+			cl.Append("/t/k", 0, 1)
+			at := subscribe(t, c, test.subject, tidewire.SubOptions{}).Vector()
+			store := &loggingStore{memoryStore: memoryStore{"mine%cursor": test.cursor}}
+			if test.hasVector {
+				store.memoryStore["mine"] = at
+			}
+			sub := subscribe(t, c, test.subject, tidewire.SubOptions{Store: store, StoreKey: "mine"})
+			if test.hasVector {
+				next[*tidewire.Resumed](t, sub)
+			}
+			next[*tidewire.Live](t, sub)
+			if err := sub.Close(); err != nil {
+				t.Fatal(err)
+			}
+			wantKeys, wantCursor := []string{"mine"}, test.cursor
+			if test.isReplaced {
+				wantKeys, wantCursor = []string{"mine%cursor", "mine"}, at
+			}
+			if got := slices.Compact(store.keys); !slices.Equal(got, wantKeys) {
+				t.Errorf("%q are saved, want %q", got, wantKeys)
+			}
+			if got := store.memoryStore["mine%cursor"]; !slices.Equal(got, wantCursor) {
+				t.Errorf("the cursor is %v, want %v", got, wantCursor)
+			}
+		})
+	}
 }

@@ -41,8 +41,8 @@ type SubOptions struct {
 	// of them.
 	History int
 	// Last asks first for the newest records of one key, up to 1,000, even if they have left the cluster's memory. It
-	// works with no pattern, Filter or State. If the node's search has to stop early, the first item is a Gap. Since
-	// takes precedence. Earlier gets the records before these.
+	// works with no pattern, Filter or State. Since takes precedence. HasEarlier and LastLimited say where these
+	// records end, and Earlier gets those before.
 	Last int
 	// Since asks first for the records from this time on, which the cluster reads from Kafka. SinceAgo names the
 	// time as a duration instead: it is rounded up to seconds, and counts back from when a node accepts the
@@ -60,7 +60,8 @@ type SubOptions struct {
 	// process can resume. The Filter and Left are added to the key. Subscribe loads the vector
 	// unless Resume is set. Next saves it from time to time, and Close at the end. An item counts
 	// as processed when Next is called again: the item that the application had when it stopped is
-	// delivered again. Nil: nothing is stored.
+	// delivered again. For one key, a second vector says how far Earlier has got. It is saved with the first, and its
+	// key ends in "%cursor". Nil: nothing is stored.
 	Store    VectorStore
 	StoreKey string
 	// Buffer is how many items may wait for Next. Zero: 1024; the minimum is 16.
@@ -378,9 +379,11 @@ func (s *Subscription) answered(n *conn, a *answer, resumed bool) {
 		}
 	}
 	s.broken = false
+	if !s.subbed || !resumed { // A resume keeps the cursor, because the application has the records after it.
+		s.back.begin(at, a, resumed)
+	}
 	if !s.subbed {
 		s.subbed = true
-		s.back.begin(at)
 		close(s.ready)
 	}
 }
@@ -402,7 +405,7 @@ func (s *Subscription) passed(at Vector) {
 // takesAllPartitions reports whether each partition of the feed may have records for this subscription. The vector of a
 // topic that does not exist yet names only partition 0, but stands for all. mu is held.
 func (s *Subscription) takesAllPartitions() bool {
-	return s.feed.subject == s.subject || slices.Equal(s.vector, Vector{{}})
+	return s.feed.subject == s.subject || isTopicStart(s.vector)
 }
 
 // record handles a record after the subscription's vector. mu is held.

@@ -83,6 +83,7 @@ type answer struct {
 	Since        *int64 `json:"since"`
 	SinceLimited string `json:"since_limited"`
 	Last         int    `json:"last"`
+	LastMore     *bool  `json:"last_more"`
 	LastLimited  string `json:"last_limited"`
 	ignored      string // The client sets it to the field that the node has ignored, and shows a warning of its own.
 	// any answer

@@ -87,7 +87,7 @@ Future<void> obey(String verb, String name, String subject, Json o) async {
       );
       streams[name] = records;
       listeners[name] = records.listen(
-        (event) => report(name, event),
+        (event) => report(name, event, records),
         onError: (Object error) => say(name, 'denied', failure(error)),
         onDone: () => say(name, 'closed'),
         cancelOnError: true,
@@ -170,7 +170,7 @@ Future<void> scrollBack(String name, Stream<Event> records, Json o) async {
   try {
     final page = await records.earlier(limit: o['limit'] as int);
     final values = [for (final message in page.records) plain(message.value)];
-    say(name, 'returned', {'values': values, 'more': page.hasMore, 'limited': page.limited});
+    say(name, 'returned', {'values': values, 'more': page.hasMore, 'limited': page.limited, ...progress(records)});
   } on TidewireException catch (error) {
     say(name, 'refused', failure(error));
   }
@@ -331,12 +331,14 @@ void show(String name, Snapshot s, {required bool isBrief}) => say(name, 'snapsh
   'error': s.error?.code,
 });
 
-void report(String name, Event event) {
+Json progress(Stream<Event> records) => {'has_earlier': records.hasEarlier, 'last_limited': records.lastLimited};
+
+void report(String name, Event event, Stream<Event> records) {
   final (what, fields) = switch (event) {
     Received(:final message) => ('msg', record(message)),
     Live() => ('live', <String, Object?>{}),
     Recovered() => ('recovered', <String, Object?>{}),
     Gap(:final reason) => ('gap', {'reason': reason}),
   };
-  say(name, what, {...fields, 'at': jsonDecode('${event.cursor}')});
+  say(name, what, {...fields, ...progress(records), 'at': jsonDecode('${event.cursor}')});
 }

@@ -1,4 +1,4 @@
-import type { Connection } from './connection.js';
+import type { Answer, Connection } from './connection.js';
 import { TidewireError } from './errors.js';
 import { message, type Message } from './message.js';
 import { getPage } from './page.js';
@@ -64,8 +64,14 @@ function readPage(frames: string[], headers: Headers): Page {
 
 /** Loads the records before the start of one subscription, one page after the other. @internal */
 export class Scrollback {
+  /** A node has last said these about the records up to the cursor. */
+  _hasMore: boolean | undefined;
+  _limited: string | undefined;
+  /** An earlier subscription has stored this cursor beside the vector from which this one resumes. */
+  _restored: Places | undefined;
+
   private _before: string | undefined; // The next page ends at this vector.
-  private _last: Omit<Earlier, 'records'> | undefined; // It is set once a page has said that there are no more.
+  private _starts = 0;
   private _error: Failure | undefined;
   private _request: AbortController | undefined;
   private _isLoading = false;
@@ -73,11 +79,19 @@ export class Scrollback {
 
   constructor(private _subscription: Scrolled) {}
 
-  /** Notes where a node has started the subscription. Only the first start counts, because later ones are resumes. */
-  _begin(at: Places): void {
-    if (this._before) return;
-    this._before = cursorOf(at);
-    if (this._before === TOPIC_START) this._last = { hasMore: false, limited: undefined };
+  /** This is the cursor to store. An end with a reason keeps its positions, so that a node can give the reason again. */
+  get _cursor(): string | undefined {
+    return this._hasMore === false && (!this._limited || this._before === '[]') ? TOPIC_START : this._before;
+  }
+
+  /** Handles a `subbed`. A resume keeps the cursor, because the application has the records after it. */
+  _begin(at: Places, a: Answer, resumed: boolean): void {
+    if (resumed && this._before) return;
+    const restored = resumed && this._restored && cursorOf(this._restored);
+    this._before = restored || cursorOf(at);
+    this._hasMore = restored === TOPIC_START ? false : a.last_more;
+    this._limited = a.last_limited;
+    this._starts++;
     this._wake();
   }
 
@@ -97,12 +111,11 @@ export class Scrollback {
     if (!Number.isInteger(limit) || limit < 1 || limit > 1000) throw new TypeError(`limit is ${limit}: pass a whole number from 1 to 1000`);
     this._check(signal);
     while (this._isLoading || !this._before) await this._wait(signal);
-    if (this._last) return { records: [], ...this._last };
     this._isLoading = true;
     const abort = (): void => this._request?.abort();
     signal?.addEventListener('abort', abort);
     try {
-      return await this._search(this._before, limit, signal);
+      return await this._search(limit, signal);
     } finally {
       signal?.removeEventListener('abort', abort);
       this._isLoading = false;
@@ -111,13 +124,18 @@ export class Scrollback {
   }
 
   /** Moves the cursor only when it returns, so that a call which fails skips nothing. */
-  private async _search(from: string, limit: number, signal: AbortSignal | undefined): Promise<Earlier> {
-    for (let before = from; ;) {
+  private async _search(limit: number, signal: AbortSignal | undefined): Promise<Earlier> {
+    if (this._before === TOPIC_START) this._hasMore = false;
+    if (this._hasMore === false) return { records: [], hasMore: false, limited: this._limited };
+    const start = this._starts;
+    for (let before = this._before as string; ;) {
       const { _before: next, _warning: warning, records, hasMore, limited } = await this._load(before, limit, signal);
+      if (start !== this._starts) return this._search(limit, signal); // The page's cursor belongs to the old start.
       if (records.length || !hasMore || next === before) {
         this._check(signal);
         this._before = next;
-        if (!hasMore) this._last = { hasMore, limited };
+        this._hasMore = hasMore;
+        this._limited = limited;
         if (warning) this._subscription._link._warn([warning], this._subscription.subject);
         return { records, hasMore, limited };
       }

@@ -19,6 +19,9 @@ export function lastField(last: number | undefined): number | undefined {
 
 /** Returns the reason of a gap if the answer to a `sub` with this field starts later than the field asks. @internal */
 export function startGap(field: 'since' | 'last', a: Answer): string | undefined {
-  if (a[`${field}_limited`]) return `${field}_${a[`${field}_limited`]}`;
+  const reason = a[`${field}_limited`];
+  // These reasons name the start of what the cluster serves, so nothing is lost.
+  if (field === 'last' && (reason === 'start' || reason === 'limit')) return undefined;
+  if (reason) return `${field}_${reason}`;
   return a[field] === undefined ? `${field}_unsupported` : undefined;
 }

@@ -1,7 +1,8 @@
 // These tests check `last` and `earlier` where a scenario cannot express it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { once, stand } from './support/stand.js';
+import { feed } from '../examples/react/useSubscription.js';
+import { eventually, once, stand } from './support/stand.js';
 
 const page = (seqno) => ({ records: [{ op: 'msg', subject: '/chat/7', pos: [0, 1, seqno], ts: 1, data: seqno }], before: [[0, 1, seqno - 1]], more: true });
 const valuesOf = async (call) => (await call).records.map((m) => m.value);
@@ -82,4 +83,80 @@ test("a page that was asked for with Anna's token does not reach Ben", async (t)
 test('an infinite last is refused, because a node would get null and seem too old', async (t) => {
   const { k } = await stand(t);
   assert.throws(() => k.subscribe('/chat/7', { last: Infinity }), /^TypeError: last is Infinity/);
+});
+
+const [VECTOR, CURSOR] = ['tidewire:/chat/7', 'tidewire:/chat/7%cursor'];
+
+// Opens a room at [[0, 1, 89]] with these items, and returns what is written to the storage.
+async function storedRoom(t, items, { subject = '/chat/7', filter, isFailing = () => false } = {}) {
+  const { k, accept, nodes: [node] } = await stand(t);
+  const writes = [];
+  const setItem = async (key, value) => {
+    if (isFailing(key)) throw new Error('quota');
+    writes.push([key, value]);
+  };
+  const s = k.subscribe(subject, { filter, storage: { getItem: (key) => items[key], setItem } });
+  const errors = [];
+  s.on('error', (e) => errors.push(e.code));
+  s.on('message', () => {});
+  const n = await accept();
+  await n.subbed([[0, 1, 89]], { filter: !!filter });
+  n.say({ op: 'live', subject });
+  await eventually('the start', () => s.state === 'live');
+  return { s, node, writes, errors };
+}
+
+for (const [name, items, errorCodes = []] of [
+  ['0.11.0 has stored no cursor', { [VECTOR]: '[[0,1,89]]' }],
+  ['the vector is gone', { [CURSOR]: '[[0,1,5]]' }],
+  ['the vector was replaced by an older one', { [VECTOR]: '[[0,1,89]]', [CURSOR]: '[[0,1,95]]' }],
+  ['the cursor is malformed', { [VECTOR]: '[[0,1,89]]', [CURSOR]: '[[0,1' }, ['storage']],
+]) {
+  test(`the subscription's start is stored as the cursor, before the vector, if ${name}`, async (t) => {
+    const { s, writes, errors } = await storedRoom(t, items);
+    await s.close();
+    assert.deepEqual(writes, [[CURSOR, '[[0,1,89]]'], [VECTOR, '[[0,1,89]]']]);
+    assert.deepEqual(errors, errorCodes);
+  });
+}
+
+test('a new vector is not stored beside the cursor of an older start', async (t) => {
+  const { s, writes, errors } = await storedRoom(t, { [CURSOR]: '[[0,1,5]]' }, { isFailing: (key) => key === CURSOR });
+  await s.close();
+  assert.deepEqual([writes, errors[0]], [[], 'storage']);
+});
+
+test('a page is stored without a further record, also an end that has a reason but no position', async (t) => {
+  const { s, node, writes } = await storedRoom(t, {});
+  await eventually('the start is stored', () => writes.length === 2);
+  const call = s.earlier();
+  await node.nextAsked();
+  node.answer({ ...page(80), before: [], more: false, limited: 'unreadable' });
+  await call;
+  await eventually('the page is stored', () => writes.length === 4);
+  assert.deepEqual(writes.slice(2), [[CURSOR, '[[0,0,0]]'], [VECTOR, '[[0,1,89]]']]);
+});
+
+test('a pattern and a filter store no cursor', async (t) => {
+  for (const options of [{ subject: '/chat/*' }, { filter: 'a=1' }]) {
+    const { s, writes } = await storedRoom(t, {}, options);
+    await s.close();
+    assert.deepEqual(writes.map(([key]) => key.endsWith('%cursor')), [false]);
+  }
+});
+
+test('earlier says why it refuses conflation', async (t) => {
+  const { k } = await stand(t);
+  await assert.rejects(k.subscribe('/chat/7', { conflateMs: 100 }).earlier(), { code: 'bad_request', message: /conflation skips/ });
+});
+
+test('the hook of the example shows where last has ended', async (t) => {
+  const { k, accept } = await stand(t);
+  const f = feed(k, '/chat/7', { last: 1 });
+  f.subscribe(() => {});
+  const n = await accept();
+  await n.subbed([[0, 1, 89]], { last: 1, last_more: false, last_limited: 'start' });
+  n.say({ op: 'live', subject: '/chat/7' });
+  await eventually('the start', () => f.snapshot().state === 'live');
+  assert.partialDeepStrictEqual(f.snapshot(), { hasEarlier: false, lastLimited: 'start', gap: null });
 });

@@ -207,7 +207,8 @@ final class Tidewire {
   ///
   /// Without [resume] it can also start with the records [since] a time, or from [sinceAgo] before a node accepts it.
   /// Or it starts with the [last] 1 to 1,000 records of one key, also if they have left the node's cache. If the node
-  /// cannot start that early, the first event is a [Gap]. The stream's `earlier` scrolls back from the start.
+  /// cannot start that early, the first event is a [Gap], unless the stream's `lastLimited` is `start` or `limit`.
+  /// Its `hasEarlier` says whether there may be earlier records, and its `earlier` scrolls back from the start.
   Stream<Event> records(
     String subject, {
     DateTime? since,
@@ -231,7 +232,7 @@ final class Tidewire {
       if (left) 'left': true,
       if (conflate > Duration.zero) 'conflate_ms': conflate.inMilliseconds,
     };
-    final listeners = Listeners(subject, _closing.future, isFiltered: fields.containsKey('filter'));
+    final listeners = Listeners(subject, fields, _closing.future);
     final stream = Stream<Event>.multi((out) {
       if (_isClosed) return out.close().ignore();
       final queue = StreamController<Event>();

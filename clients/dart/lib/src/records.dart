@@ -71,7 +71,7 @@ final class Records extends Subscription implements Starter {
   @override
   void onSubbed(Op answer, String? gap) {
     links.starts.remove(this);
-    scrollback.begin(at!);
+    scrollback.begin(at!, answer, isRestart: gap == 'refused');
     final reason = _asked == null ? gap : _startGap(_asked!, answer);
     _asked = null;
     if (reason != null) return _emit(Gap(at!, reason));
@@ -79,7 +79,10 @@ final class Records extends Subscription implements Starter {
   }
 
   String? _startGap(String field, Op answer) {
-    if (answer['${field}_limited'] case final reason?) return '${field}_$reason';
+    if (answer['${field}_limited'] case final reason?) {
+      // These reasons name the start of what the cluster serves, so nothing is lost.
+      return field == 'last' && const ['start', 'limit'].contains(reason) ? null : '${field}_$reason';
+    }
     if (answer[field] != null) return null;
     links.settings.warnings.add(subject, 'The node runs an older release, which ignores $field: upgrade it.');
     return '${field}_unsupported';

@@ -15,13 +15,15 @@ final listenersOf = Expando<Listeners>();
 
 /// Passes the calls of `earlier` on a stream to the subscription of its latest listener.
 final class Listeners {
-  Listeners(this._subject, this._clientClosed, {required bool isFiltered}) : _isFiltered = isFiltered;
+  Listeners(this._subject, this._fields, this._clientClosed);
 
   final String _subject;
+  final Op _fields;
   final Future<void> _clientClosed;
-  final bool _isFiltered;
   final _first = Completer<void>();
   Scrollback? _latest;
+
+  Scrollback? get latest => _latest;
 
   void add(Scrollback scrollback) {
     if (_latest == null) _first.complete();
@@ -29,8 +31,14 @@ final class Listeners {
   }
 
   Future<Earlier> earlier(int limit) async {
-    if (_isFiltered || !isOneKey(_subject)) {
+    if (_fields.containsKey('filter') || !isOneKey(_subject)) {
       throw const TidewireException('bad_request', 'earlier needs one key: subscribe without a pattern or a filter');
+    }
+    if (_fields.containsKey('conflate_ms')) {
+      throw const TidewireException(
+        'bad_request',
+        'earlier would miss the records that conflation skips: subscribe without conflate',
+      );
     }
     if (_latest == null) await Future.any([_first.future, _clientClosed]);
     return (_latest ?? (throw Scrollback.closed)).next(limit);
@@ -49,14 +57,22 @@ final class Scrollback implements Rider {
 
   final Subscription _subscription;
   Cursor? _before;
-  Earlier? _end; // Each call after the last page returns this.
+  var _starts = 0;
   TidewireException? _failure;
   var _calls = Future<void>.value();
   var _change = Completer<void>();
 
-  /// Only the first vector counts, because the app has the records after it.
-  void begin(Cursor at) {
-    _before ??= at;
+  /// A node has last said these about the records up to the cursor.
+  bool? hasMore;
+  String? limited;
+
+  /// A resume keeps the cursor, because the app has the records after it. A new start replaces it.
+  void begin(Cursor at, Op answer, {required bool isRestart}) {
+    if (_before != null && !isRestart) return;
+    _before = at;
+    hasMore = answer['last_more'] as bool?;
+    limited = answer['last_limited'] as String?;
+    _starts++;
     _wake();
   }
 
@@ -74,15 +90,18 @@ final class Scrollback implements Rider {
   Future<Earlier> _load(int limit) async {
     await _until(() => _before != null);
     var before = _before!;
-    if (before.isStart) _end ??= const Earlier([], hasMore: false);
-    if (_end case final end?) return end;
+    if (before.isStart) hasMore = false;
+    if (hasMore == false) return Earlier(const [], hasMore: false, limited: limited);
+    final start = _starts;
     while (true) {
       final (:earlier, before: next) = await _fetch(before, limit);
+      if (start != _starts) return _load(limit); // The page's cursor belongs to the old start.
       final hasAdvanced = !next.reaches(before);
       before = next;
       if (earlier.records.isEmpty && earlier.hasMore && hasAdvanced) continue;
       _before = before;
-      if (!earlier.hasMore) _end = Earlier(const [], hasMore: false, limited: earlier.limited);
+      hasMore = earlier.hasMore;
+      limited = earlier.limited;
       return earlier;
     }
   }

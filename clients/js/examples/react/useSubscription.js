@@ -9,7 +9,7 @@ const unmounted = new Set();
 // somebody looks at it. When it comes back, it resumes from its vector.
 export function feed(client, subject, { keep, ...options } = {}) {
   keep ??= Math.max(50, options.last ?? 0);
-  const initial = { messages: [], state: 'connecting', gap: null, error: null };
+  const initial = { messages: [], state: 'connecting', gap: null, error: null, hasEarlier: undefined, lastLimited: undefined };
   let snapshot = initial;
   let resume;
   let subscription;
@@ -17,7 +17,9 @@ export function feed(client, subject, { keep, ...options } = {}) {
   const start = () => {
     const s = client.subscribe(subject, resume ? { ...options, resume } : options);
     const set = (change) => {
-      snapshot = { ...snapshot, state: s.state, ...change };
+      // A subscription that resumes does not know where `last` has ended.
+      const { hasEarlier = snapshot.hasEarlier, lastLimited = snapshot.lastLimited } = s;
+      snapshot = { ...snapshot, state: s.state, hasEarlier, lastLimited, ...change };
       for (const changed of [...listeners]) changed();
     };
     if (options.state) s.on('state', (all) => set({ messages: [...all.values()] }));
@@ -73,8 +75,8 @@ function useSince(since) {
   return next.first;
 }
 
-// useSubscription returns { messages, state, gap, error } of a subject and renders again when it changes.
-// It starts again when the subject or one of the options below changes.
+// useSubscription returns { messages, state, gap, error, hasEarlier, lastLimited } of a subject and renders again when
+// it changes. It starts again when the subject or one of the options below changes.
 export function useSubscription(client, subject, options) {
   const { state, filter, left, history, last, conflateMs, keep } = options ?? {};
   const since = useSince(options?.since);

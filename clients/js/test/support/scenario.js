@@ -26,6 +26,8 @@ const told = {
   denied: (e) => ['denied', { code: e.code }],
 };
 
+const progressOf = (s) => ({ has_earlier: s.hasEarlier ?? null, last_limited: s.lastLimited ?? null });
+
 const valueOf = (o) => ('data' in o ? o.data : 'text' in o ? o.text : 'b64' in o ? Buffer.from(o.b64, 'base64') : null);
 
 async function read({ subscription, told: queue }) {
@@ -175,7 +177,8 @@ class Run {
         storage: kept && { getItem: (k) => kept.get(k), setItem: (k, v) => void kept.set(k, v) },
       });
       const queue = new Queue();
-      for (const [event, f] of Object.entries(told)) if (!o.unread || event !== 'message') subscription.on(event, (v) => queue.push(f(v)));
+      const tell = ([kind, fields]) => queue.push([kind, { ...fields, ...progressOf(subscription) }]);
+      for (const [event, f] of Object.entries(told)) if (!o.unread || event !== 'message') subscription.on(event, (v) => tell(f(v)));
       this.subs.set(name, { subscription, told: queue });
       return;
     }
@@ -206,9 +209,10 @@ class Run {
     const replied = (reply, mid) => queue.push(['replied', { ...told.message(reply)[1], mid }]);
     const refused = ({ code, mid }) => queue.push(['refused', { code, mid }]);
     if (what === 'earlier') {
-      const returned = ({ records, hasMore, limited }) => queue.push(['returned', { values: records.map((m) => m.value), more: hasMore, limited: limited ?? null }]);
+      const { subscription } = this.subs.get(subject);
+      const returned = ({ records, hasMore, limited }) => queue.push(['returned', { values: records.map((m) => m.value), more: hasMore, limited: limited ?? null, ...progressOf(subscription) }]);
       this.pubs.set(name, queue);
-      return void this.subs.get(subject).subscription.earlier({ limit: o.limit }).then(returned, refused);
+      return void subscription.earlier({ limit: o.limit }).then(returned, refused);
     }
     if (what === 'listen') {
       this.client.on('reply', ({ request, reply, error }) => (reply ? replied(reply, request.mid) : refused(error)));

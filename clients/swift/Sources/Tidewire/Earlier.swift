@@ -12,15 +12,35 @@ extension Records {
     /// Returns up to `limit` records, 1 to 1,000, that precede all that the latest loop and earlier calls have got.
     ///
     /// It waits for the first loop over this value, and for a connection. The subject must be one key, without a
-    /// filter. After a call that has thrown a ``TidewireError`` or was cancelled, the next one asks for the same page.
+    /// filter or conflation. With `resume` it starts at that cursor. After a call that has thrown a ``TidewireError``
+    /// or was cancelled, the next one asks for the same page.
     public func earlier(limit: Int = 100) async throws -> Earlier {
         guard (1...1000).contains(limit) else { throw TidewireError(.badRequest, "limit is \(limit): pass 1 to 1,000") }
-        guard subject.hasKey, !subject.isPattern, !fields.contains(where: { $0.0 == "filter" && $0.1 != nil }) else {
+        guard subject.hasKey, !subject.isPattern, !has("filter") else {
             throw TidewireError(.badRequest, "earlier needs one key: subscribe without a pattern or a filter")
+        }
+        guard !has("conflate_ms") else {
+            throw TidewireError(
+                .badRequest, "earlier would miss the records that conflation skips: subscribe without conflate")
         }
         await Engine.wait { $0() }  // A loop that has begun before this call is now the latest.
         return try await latest.earlier(limit: limit, of: client)
     }
+
+    /// Whether the key may have records before those that the latest loop and ``earlier(limit:)`` have got.
+    ///
+    /// It is nil until a node has said so, in its answer to `last` or with a page. A node of 0.11.0 says it only with a
+    /// page.
+    public var hasEarlier: Bool? {
+        get async { await Engine.answer { $0(latest.scrollback?.hasMore) } }
+    }
+
+    /// Why the node's search for `last`, or for the latest page, had to stop. It is nil without a reason.
+    public var lastLimited: String? {
+        get async { await Engine.answer { $0(latest.scrollback?.limited) } }
+    }
+
+    private func has(_ field: String) -> Bool { fields.contains { $0.0 == field && $0.1 != nil } }
 }
 
 /// Passes the calls of ``Records/earlier(limit:)`` to the subscription of the latest loop.

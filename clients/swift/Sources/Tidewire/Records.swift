@@ -164,7 +164,7 @@ final class Reader: Subscriber {
     func preparation(on link: Link) -> (@Engine () async -> Void)? { nil }
 
     func subbed(_ answer: Op, gap: String?) {
-        scrollback?.begin(at: subscription?.at)
+        scrollback?.begin(at: subscription?.at, answer: answer, isRestart: gap == "refused")
         let reason = asked.flatMap { startGap($0, answer) } ?? gap
         asked = nil
         if let reason { return emit(.gap(reason: reason)) }
@@ -172,7 +172,10 @@ final class Reader: Subscriber {
     }
 
     private func startGap(_ field: String, _ answer: Op) -> String? {
-        if let reason = answer["\(field)_limited"]?.string { return "\(field)_\(reason)" }
+        if let reason = answer["\(field)_limited"]?.string {
+            // These reasons name the start of what the cluster serves, so nothing is lost.
+            return field == "last" && ["start", "limit"].contains(reason) ? nil : "\(field)_\(reason)"
+        }
         guard answer[field] == nil else { return nil }
         subscription?.warn("The node runs an older release, which ignores \(field): upgrade it.")
         return "\(field)_unsupported"

@@ -7,10 +7,14 @@ final class Scrollback: Rider {
 
     private typealias Step = (page: Earlier, before: Cursor)
 
+    /// A node has last said these about the records up to the cursor.
+    private(set) var hasMore: Bool?
+    private(set) var limited: String?
+
     private let links: Links
     private let subscription: Subscription
     private var before: Cursor?
-    private var end: Earlier?  // Each call after the last page returns this.
+    private var starts = 0
     private var failure: TidewireError?
     private var isBusy = false
     private var result: Result<Step, any Error>?  // The current request has ended with this.
@@ -20,9 +24,11 @@ final class Scrollback: Rider {
         self.subscription = subscription
     }
 
-    /// Only the first vector counts, because the app has the records after it.
-    func begin(at start: Cursor?) {
-        before = before ?? start
+    /// A resume keeps the cursor, because the app has the records after it. A new start replaces it.
+    func begin(at start: Cursor?, answer: Op, isRestart: Bool) {
+        guard before == nil || isRestart else { return }
+        (before, hasMore, limited) = (start, answer.flag("last_more"), answer["last_limited"]?.string)
+        starts += 1
         links.changes.signal()
     }
 
@@ -33,21 +39,28 @@ final class Scrollback: Rider {
 
     func next(limit: Int) async throws -> Earlier {
         repeat { try await wait { !isBusy && before != nil } } while isBusy
-        if let end { return end }
-        guard var cursor = before, !cursor.isStart else { return Earlier(records: [], hasMore: false, limited: nil) }
         isBusy = true
         defer {
             isBusy = false
             links.changes.signal()
         }
+        while let cursor = before, !cursor.isStart, hasMore != false {
+            let start = starts
+            let (page, next) = try await search(before: cursor, limit: limit)
+            guard start == starts else { continue }  // The page's cursor belongs to the old start.
+            (before, hasMore, limited) = (next, page.hasMore, page.limited)
+            return page
+        }
+        hasMore = false
+        return Earlier(records: [], hasMore: false, limited: limited)
+    }
+
+    private func search(before: Cursor, limit: Int) async throws -> Step {
+        var cursor = before
         while true {
             let (page, next) = try await fetch(before: cursor, limit: limit)
-            let hasAdvanced = !next.reaches(cursor)
+            if !page.records.isEmpty || !page.hasMore || next.reaches(cursor) { return (page, next) }
             cursor = next
-            if page.records.isEmpty && page.hasMore && hasAdvanced { continue }
-            before = cursor
-            if !page.hasMore { end = Earlier(records: [], hasMore: false, limited: page.limited) }
-            return page
         }
     }
 

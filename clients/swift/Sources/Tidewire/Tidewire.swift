@@ -103,8 +103,9 @@ public final class Tidewire: Sendable {
 
     /// The same from the `last` 1 to 1,000 records of one key on, also if they have left the node's cache.
     ///
-    /// If the node's search had to stop, the first event is a gap. `resume` takes precedence.
-    /// ``Records/earlier(limit:)`` scrolls back from there.
+    /// `resume` takes precedence. ``Records/hasEarlier`` and ``Records/lastLimited`` say where these records end, and
+    /// ``Records/earlier(limit:)`` scrolls back from there. With a reason other than `start` or `limit`, a gap comes
+    /// first.
     public func records(_ subject: String, last: Int, resume: Cursor? = nil, conflate: TimeInterval = 0) -> Records {
         var records = records(subject, resume: resume, conflate: conflate)
         records.lastField = last == 0 ? nil : "\(last)"

@@ -27,6 +27,7 @@ var notForPhones = map[string]string{
 	"35 40":          "they keep looking for a node that is new enough, and report each old one",
 
 	"98-a-hold-after-another-user": "they connect again when a node names another user: see hold-after-a-logout",
+	"95-earlier-after-a-reload":    "they have no storage: the app saves a cursor, and earlier starts at its resume",
 }
 
 // TestScenarios runs the scenarios of all clients (clients/README.md), and those for phones.

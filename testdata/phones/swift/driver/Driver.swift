@@ -110,7 +110,7 @@ final class Driver {
                 started()
                 while let event = try await events.next() {
                     if let hold = await self.holds[name] { for await _ in hold.stream {} }
-                    report(name, event)
+                    report(name, event, await progress(of: records))
                 }
             }
         case "earlier":
@@ -118,7 +118,8 @@ final class Driver {
             others.append(
                 Task {
                     do {
-                        say(name, "returned", fields(of: try await records.earlier(limit: o.limit ?? 0)))
+                        let page = try await records.earlier(limit: o.limit ?? 0)
+                        say(name, "returned", fields(of: page).merging(await progress(of: records)) { $1 })
                     } catch {
                         say(name, "refused", fields(of: error))
                     }

@@ -91,6 +91,11 @@ func fields(of page: Earlier) -> Fields {
     ]
 }
 
+func progress(of records: Records) async -> Fields {
+    let (hasEarlier, limited) = await (records.hasEarlier, records.lastLimited)
+    return ["has_earlier": hasEarlier.map { "\($0)" } ?? "null", "last_limited": quote(limited)]
+}
+
 /// Returns the values of a list's latest snapshot.
 func values(of list: LiveList?) async -> Fields {
     let latest = await list?.first { _ in true }
@@ -104,7 +109,7 @@ func report(_ name: String, _ result: Result<Message, some Error>, mid: String?)
     }
 }
 
-func report(_ name: String, _ event: Event) {
+func report(_ name: String, _ event: Event, _ progress: Fields) {
     let (what, more): (String, Fields) =
         switch event.kind {
         case .message(let message): ("msg", fields(of: message))
@@ -112,5 +117,5 @@ func report(_ name: String, _ event: Event) {
         case .recovered: ("recovered", [:])
         case .gap(let reason): ("gap", ["reason": quote(reason)])
         }
-    say(name, what, more.merging(["at": event.cursor.description]) { $1 })
+    say(name, what, more.merging(progress) { $1 }.merging(["at": event.cursor.description]) { $1 })
 }

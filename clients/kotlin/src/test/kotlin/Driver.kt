@@ -43,6 +43,8 @@ import tidewire.TidewireException
 import tidewire.Valued
 import tidewire.earlier
 import tidewire.flag
+import tidewire.hasEarlier
+import tidewire.lastLimited
 import tidewire.number
 import tidewire.opOf
 import tidewire.parseOp
@@ -124,14 +126,16 @@ private class App(private val scope: CoroutineScope) {
                 flows[name] = records
                 records.collect { event ->
                     held.first { name !in it }
-                    report(name, event)
+                    report(name, event, records)
                 }
                 say(name, "closed")
             }
             "earlier" -> start(name, "refused") {
-                val page = flows.getValue(subject).earlier(o.number("limit")!!.toInt())
+                val records = flows.getValue(subject)
+                val page = records.earlier(o.number("limit")!!.toInt())
                 val values = page.records.map { record(it)["data"] }
-                say(name, "returned", opOf("values" to values, "more" to page.hasMore, "limited" to page.limited))
+                val fields = opOf("values" to values, "more" to page.hasMore, "limited" to page.limited)
+                say(name, "returned", fields.withProgress(records))
             }
             "hold" -> held.value += name
             "release" -> held.value -= name
@@ -331,12 +335,15 @@ private fun show(name: String, s: Snapshot, isBrief: Boolean) {
     say(name, "snapshot", fields.with("records" to records.map(::record), "count" to s.records.size))
 }
 
-private fun report(name: String, event: Event) {
+private fun Op.withProgress(records: Flow<Event>) =
+    with("has_earlier" to records.hasEarlier.value).with("last_limited" to records.lastLimited.value)
+
+private fun report(name: String, event: Event, records: Flow<Event>) {
     val (what, fields) = when (event) {
         is Event.Received -> "msg" to record(event.message)
         is Event.Live -> "live" to opOf()
         is Event.Recovered -> "recovered" to opOf()
         is Event.Gap -> "gap" to opOf("reason" to event.reason)
     }
-    say(name, what, fields.with("at" to Json.parseToJsonElement("${event.cursor}")))
+    say(name, what, fields.withProgress(records).with("at" to Json.parseToJsonElement("${event.cursor}")))
 }

@@ -12,10 +12,16 @@ import java.util.concurrent.atomic.AtomicLong
  *
  * @param start has the fields that say where a `sub` without a vector starts.
  */
-internal class Records(links: Links, subject: String, private val fields: Op, private val start: Op, resume: Cursor?) :
-    Subscription(links, subject),
+internal class Records(
+    links: Links,
+    subject: String,
+    private val fields: Op,
+    private val start: Op,
+    resume: Cursor?,
+    onScrolled: () -> Unit,
+) : Subscription(links, subject),
     Starter {
-    val scrollback = Scrollback(links, subject) { link }
+    val scrollback = Scrollback(links, subject, onScrolled) { link }
 
     private val queue = Channel<Pair<Result<Event>, Int>>(Channel.UNLIMITED) // `waiting` limits it
     private val waiting = AtomicLong()
@@ -81,7 +87,7 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
 
     override fun onSubbed(answer: Op, at: Cursor, gap: String?) {
         links.starts.remove(this)
-        scrollback.begin(at)
+        scrollback.begin(at, answer, isRestart = gap == "refused")
         val reason = asked?.let { startGap(it, answer) } ?: gap
         asked = null
         if (reason != null) return add(Event.Gap(at, reason))
@@ -89,7 +95,7 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
     }
 
     private fun startGap(field: String, answer: Op): String? {
-        answer.text("${field}_limited")?.let { return "${field}_$it" }
+        answer.text("${field}_limited")?.let { return "${field}_$it".takeUnless(NO_GAPS::contains) }
         if (field in answer) return null
         links.settings.warnings.add(subject, "The node runs an older release, which ignores $field: upgrade it.")
         return "${field}_unsupported"
@@ -106,5 +112,8 @@ internal class Records(links: Links, subject: String, private val fields: Op, pr
 
     private companion object {
         const val MAX_WAITING = 8 shl 20
+
+        // These reasons name the start of what the cluster serves, so nothing is lost.
+        val NO_GAPS = setOf("last_start", "last_limit")
     }
 }

@@ -6,6 +6,7 @@ import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.sync.Mutex
 import kotlinx.coroutines.sync.withLock
 import kotlinx.coroutines.withContext
+import java.util.concurrent.atomic.AtomicReference
 
 internal fun endedError() = TidewireException("closed", "the subscription has ended: call earlier while you collect")
 
@@ -13,21 +14,31 @@ internal fun endedError() = TidewireException("closed", "the subscription has en
  * Loads the records before the start of one subscription, one page at a time. It rides a link itself, because a
  * subscription leaves its link while its collector is too slow.
  */
-internal class Scrollback(private val links: Links, private val subject: String, private val link: () -> Link?) :
-    Rider {
+internal class Scrollback(
+    private val links: Links,
+    private val subject: String,
+    private val onProgress: () -> Unit,
+    private val link: () -> Link?,
+) : Rider {
+    /** The next page ends at [before]. The other two are what a node has last said about the records up to there. */
+    class Progress(val before: Cursor, val hasMore: Boolean?, val limited: String?)
+
     private class Step(val page: Earlier, val before: Cursor)
 
     private val changes = MutableStateFlow(0L)
-    private var start: Cursor? = null
+    private val current = AtomicReference<Progress?>()
     private var failure: TidewireException? = null
     private var request: Job? = null
 
     private val calls = Mutex()
-    private var last: Step? = null // The mutex guards it.
 
-    /** Only the first vector counts, because the app has the records after it. */
-    fun begin(at: Cursor) {
-        start = start ?: at
+    val progress: Progress? get() = current.get()
+
+    /** A resume keeps the cursor, because the app has the records after it. A new start replaces it. */
+    fun begin(at: Cursor, answer: Op, isRestart: Boolean) {
+        if (progress != null && !isRestart) return
+        current.set(Progress(at, answer.flag("last_more"), answer.text("last_limited")))
+        onProgress()
         changes.value++
     }
 
@@ -39,17 +50,21 @@ internal class Scrollback(private val links: Links, private val subject: String,
 
     /** The cursor moves in the caller's context, because a cancelled `withContext` drops its result. */
     suspend fun next(limit: Int): Earlier = calls.withLock {
-        val step = withContext(links.settings.platform.confined) { load(last, limit) }
-        last = step
-        step.page
+        var page: Earlier
+        do {
+            val (from, step) = withContext(links.settings.platform.confined) {
+                await { progress }.let { it to load(it, limit) }
+            }
+            page = step.page
+            // A page from before a new start is dropped, because its cursor belongs to the old one.
+        } while (!current.compareAndSet(from, Progress(step.before, page.hasMore, page.limited)))
+        onProgress()
+        page
     }
 
-    private suspend fun load(last: Step?, limit: Int): Step {
-        val first = await { start }
-        var before = last?.before ?: first
-        if (last?.page?.hasMore == false || before.isStart) {
-            return Step(Earlier(emptyList(), false, last?.page?.limited), before)
-        }
+    private suspend fun load(from: Progress, limit: Int): Step {
+        var before = from.before
+        if (from.hasMore == false || before.isStart) return Step(Earlier(emptyList(), false, from.limited), before)
         while (true) {
             val step = fetch(before, limit)
             if (step.page.records.isNotEmpty() || !step.page.hasMore || step.before.reaches(before)) return step

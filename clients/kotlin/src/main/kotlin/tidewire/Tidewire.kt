@@ -206,8 +206,8 @@ public class Tidewire internal constructor(
 
     /**
      * The same from the newest records of one key on, as in `records("/chat/7", Last(50))`, also if they have left the
-     * node's cache. If the node's search had to stop, the first event is an [Event.Gap]. [resume] takes precedence.
-     * [earlier] scrolls back from there.
+     * node's cache. [resume] takes precedence. [hasEarlier] and [lastLimited] say where these records end, and
+     * [earlier] scrolls back from there. With a reason other than `start` or `limit`, an [Event.Gap] comes first.
      */
     public fun records(
         subject: String,
@@ -224,10 +224,10 @@ public class Tidewire internal constructor(
         resume: Cursor?,
         onError: (TidewireException) -> Unit,
     ): Flow<Event> {
-        val latest = MutableStateFlow<Scrollback?>(null)
+        val latest = LatestCollector()
         val events = flow {
-            val subscription = Records(links, subject, fields, start, resume)
-            latest.value = subscription.scrollback
+            val subscription = Records(links, subject, fields, start, resume, latest::update)
+            latest.replace(subscription.scrollback)
             try {
                 withContext(confined) {
                     records += subscription
@@ -238,7 +238,7 @@ public class Tidewire internal constructor(
                 withContext(confined + NonCancellable) { records -= subscription.apply { close() } }
             }
         }
-        return RecordFlow(events, isOneKey(subject) && "filter" !in fields, latest, hasEnded)
+        return RecordFlow(events, subject, fields, latest, hasEnded)
     }
 
     /**
