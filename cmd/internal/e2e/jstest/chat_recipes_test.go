@@ -56,9 +56,9 @@ func TestRoomRecipe(t *testing.T) {
 	write("members", "eva/lobby", "{}")
 	write("members", "ben/lobby", "{}")
 	for i := range 30 { // The cluster does not serve these records, which is no gap.
-		write("chat", fmt.Sprint("room", i), "{}")
+		producer.Produce(&kafkatest.Record{Topic: "chat", Key: fmt.Append(nil, "room", i), Value: []byte("{}"), Timestamp: time.Now().Add(-72 * time.Hour)})
 	}
-	nodes := nodetest.Start(t, 3, brokers, "members,chat", settings...)
+	nodes := nodetest.Start(t, 3, brokers, "members,chat", append(settings, "TIDEWIRE_KAFKA_START=latest")...)
 	app := startLines(t, dir, "chat-recipes.js", map[string]any{
 		"recipe": "room", "nodes": nodetest.Addresses(nodes), "source": source, "tokens": tokensOf("eva", "ben", "mallory"),
 	})
