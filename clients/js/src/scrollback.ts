@@ -79,7 +79,7 @@ export class Scrollback {
 
   constructor(private _subscription: Scrolled) {}
 
-  /** This is the cursor to store. An end with a reason keeps its positions, so that a node can give the reason again. */
+  /** This cursor is stored. An end with a reason keeps its positions, so that a node can give the reason again. */
   get _cursor(): string | undefined {
     return this._hasMore === false && (!this._limited || this._before === '[]') ? TOPIC_START : this._before;
   }
