@@ -19,6 +19,10 @@ func TestSeekAndFailover(t *testing.T) {
 	node := nodetest.Run(t, nodetest.Config(t, peers[0], peers, brokers, "chat"))
 	node.WaitReady()
 	vars := map[string]string{"TIDECTL_ADMIN": node.AdminAddr(), "TIDECTL_NODES": node.Addr()}
+	early := startCmd(t, vars, nil, "sub", "/chat/k", "-last", "1")
+	eventually(t, "the note", func() bool { return strings.Contains(early.err.String(), "which the cluster does not serve (start)") })
+	early.cancel()
+	early.wait(t, exitOK)
 	for _, c := range []struct {
 		args string
 		code int
