@@ -53,7 +53,11 @@ func (b *scrollback) begin(at Vector, a *answer, resumed bool) {
 func (b *scrollback) isDone() bool { return b.hasMore != nil && !*b.hasMore }
 
 // cursor returns what to store. An end with a reason keeps its positions, so that a node can give the reason again.
+// A cursor that the cluster no longer knows is stored as empty, so that the next process begins at its vector.
 func (b *scrollback) cursor() Vector {
+	if slices.Contains([]string{"seek", "failover", "unknown_epoch"}, b.limited) {
+		return Vector{}
+	}
 	if b.isDone() && (b.limited == "" || len(b.before) == 0) {
 		return Vector{{}}
 	}

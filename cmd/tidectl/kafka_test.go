@@ -20,7 +20,7 @@ func TestSeekAndFailover(t *testing.T) {
 	node.WaitReady()
 	vars := map[string]string{"TIDECTL_ADMIN": node.AdminAddr(), "TIDECTL_NODES": node.Addr()}
 	early := startCmd(t, vars, nil, "sub", "/chat/k", "-last", "1")
-	eventually(t, "the note", func() bool { return strings.Contains(early.err.String(), "which the cluster does not serve (start)") })
+	eventually(t, "the note", func() bool { return strings.Contains(early.err.String(), "Earlier records may be missing") })
 	early.cancel()
 	early.wait(t, exitOK)
 	for _, c := range []struct {

@@ -129,9 +129,6 @@ func (p *printer) follow(ctx context.Context, client *tidewire.Client, subject s
 	if err != nil {
 		return err
 	}
-	if reason := sub.LastLimited(); reason == "start" || reason == "limit" { // The other reasons come as gaps.
-		p.note("%s: Kafka may have earlier records, which the cluster does not serve (%s)", subject, reason)
-	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() { p.noteFreshness(sub) })

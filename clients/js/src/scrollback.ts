@@ -46,6 +46,7 @@ interface Page extends Earlier {
 }
 
 const PAGE_ATTEMPTS = 20;
+const CURSOR_LOST = ['seek', 'failover', 'unknown_epoch'];
 const TOPIC_START = '[[0,0,0]]'; // A subscription with this vector gets all records, also of a topic that is created later.
 
 const cursorOf = (at: Places): string => JSON.stringify(vectorOf(at));
@@ -79,8 +80,12 @@ export class Scrollback {
 
   constructor(private _subscription: Scrolled) {}
 
-  /** This cursor is stored. An end with a reason keeps its positions, so that a node can give the reason again. */
+  /**
+   * This cursor is stored. An end with a reason keeps its positions, so that a node can give the reason again.
+   * A cursor that the cluster no longer knows is stored as empty, so that the next page load begins at its vector.
+   */
   get _cursor(): string | undefined {
+    if (CURSOR_LOST.includes(this._limited as string)) return '[]';
     return this._hasMore === false && (!this._limited || this._before === '[]') ? TOPIC_START : this._before;
   }
 

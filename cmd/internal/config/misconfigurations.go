@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/usertext"
 )
 
@@ -117,19 +118,29 @@ func (s *misconfigurations) bypassed(c *Config, ofUsers, anonymous []string) {
 	}
 }
 
+// onlyAuthor finds a projection that was meant to add the author, but hides all else.
+func (s *misconfigurations) onlyAuthor(name string, list *fields.List) {
+	if list.String() == "header."+bridge.HeaderUser {
+		s.add("TIDEWIRE_FIELDS", "Name the fields too, as in text|"+list.String(), "%s shows only its authors, so clients get {} for each value", name)
+	}
+}
+
 // cutAndWritten finds topics that apps write, but do not see as Kafka has them. It leaves out a projection that names
 // the author, because that is the only way to show who has published.
 func (s *misconfigurations) cutAndWritten(c *Config) {
 	const remedy = "Let apps publish their edits to another topic, from which your backend applies them"
 	const erases = "apps see only a part of %s, and may publish to %s: one that writes a row back erases the hidden fields and headers"
 	for _, pattern := range c.Fields.Patterns() {
-		if slices.Contains(c.PublishTopics.Patterns(), pattern.Text) && !pattern.List.ShowsAuthor() {
+		if pattern.List.ShowsAuthor() {
+			s.onlyAuthor(pattern.Text, pattern.List)
+		} else if slices.Contains(c.PublishTopics.Patterns(), pattern.Text) {
 			s.add("TIDEWIRE_FIELDS", remedy, erases, pattern.Text, pattern.Text)
 		}
 	}
 	projected := slices.DeleteFunc(c.PublishTopics.Names(), func(topic string) bool { return !c.Fields.Has(topic) })
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(projected, c.Fields.Names()...)))) {
-		if c.Fields.Of(name).ShowsAuthor() {
+		if list := c.Fields.Of(name); list.ShowsAuthor() {
+			s.onlyAuthor(name, list)
 			continue
 		}
 		topic := name

@@ -103,6 +103,7 @@ func TestCheckNoticesSlips(t *testing.T) {
 		{set{"FIELDS": "mine=id", "KAFKA_PUBLISH_TOPICS": "orders"}, "erases the hidden fields"},
 		{set{"FIELDS": "orders=id", "KAFKA_PUBLISH_TOPICS": "/ord.*/"}, "erases the hidden fields"},
 		{set{"FIELDS": "orders=id|header.tidewire-user", "KAFKA_PUBLISH_TOPICS": "orders"}, ""},
+		{set{"FIELDS": "orders=header.tidewire-user"}, "shows only its authors"},
 		{set{"KAFKA_FORMATS": "/ord.*/=debezium", "KAFKA_PUBLISH_TOPICS": "edits,orders"}, "refuse every publish"},
 		{set{"AUTH_JWT_SECRET": "", "AUTH_JWT_SECRET_FILE": spaced}, "white space"},
 	} {

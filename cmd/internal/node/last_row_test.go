@@ -38,6 +38,13 @@ func TestLastGivesNothingForARowThatHasLeft(t *testing.T) {
 					if len(msgs) != n || len(page) != n || *subbed.LastMore || head.Get("Tidewire-More") != "false" || subbed.LastLimited != "" {
 						t.Errorf("%s, %s on node %d has %s and %s, want %d records: %+v", when, subject, node, values(msgs), values(page), n, subbed)
 					}
+					// An older client asks for the page before those records, whatever last_more says.
+					if _, earlier, _ := scrollBack(t, c, subject, vectorText(subbed.At), 1, func() {}); len(earlier) > 0 {
+						t.Errorf("%s, %s has the earlier records %s", when, subject, values(earlier))
+					}
+					if _, all, _ := scrollBack(t, c, subject, head.Get("Tidewire-Vector"), 1, func() {}); len(all) != n {
+						t.Errorf("%s, the pages of %s have %s, want %d records", when, subject, values(all), n)
+					}
 				}
 			}
 		}

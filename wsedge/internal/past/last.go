@@ -176,8 +176,8 @@ func (s *keySearch) run(ctx context.Context, view bridge.TopicView) error {
 	if err := s.openTails(ctx, view); err != nil {
 		return err
 	}
-	if view.DerivesTombstones && !s.op.Resumed {
-		if err := s.stopIfRowHasLeft(ctx); err != nil {
+	if view.DerivesTombstones {
+		if err := s.stopIfRowHasLeft(ctx, view); err != nil {
 			return err
 		}
 	}

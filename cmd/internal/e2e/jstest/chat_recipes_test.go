@@ -75,7 +75,7 @@ func TestRoomRecipe(t *testing.T) {
 	for range 4 { // Both members read before and after a reload.
 		app.expect(want...)
 	}
-	app.expect("bad_request", "unread 3", "gaps 0")
+	app.expect("bad_request", "ben has 60 unread", "eva has 3 unread", "gaps 0")
 }
 
 // The manual's answer of a model runs with tokens, and is whole although it has more pieces than last gives.

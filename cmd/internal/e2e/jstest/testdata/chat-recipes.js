@@ -30,6 +30,7 @@ async function openRoom(me) {
   const page = { k: connect(me), lines: [], has: (text) => page.lines.some((line) => line.text === text) };
   const show = (lines) => (page.lines = lines);
   Object.assign(page, await run({ k: page.k, me, show, localStorage }, 'room, showEarlier, say, edit, markRead, countUnread'));
+  page.markRead(); // A room that has not opened yet must keep the stored position.
   page.room.on('gap', () => gaps++);
   await until(() => ['live', 'denied'].includes(page.room.state));
   return page;
@@ -74,15 +75,16 @@ async function room() {
   await until(() => eva.has('bye') && ben.has('bye'));
   printLines(eva);
   printLines(ben);
-  let reloaded;
+  const counts = [];
   for (const user of ['ben', 'eva']) {
-    reloaded = await openRoom(user);
+    const reloaded = await openRoom(user);
     while (reloaded.room.hasEarlier) await reloaded.showEarlier();
     printLines(reloaded);
+    let unread = 0;
+    await next(reloaded.countUnread((count) => (unread = count)), 'live');
+    counts.push(`${user} has ${unread} unread`);
   }
-  let unread = 0;
-  await next(reloaded.countUnread((count) => (unread = count)), 'live');
-  print([forgery, `unread ${unread}`, `gaps ${gaps}`]);
+  print([forgery, ...counts, `gaps ${gaps}`]);
 }
 
 async function answer() {
