@@ -26,8 +26,8 @@ function token(user) {
 
 const server = createServer(async (request, response) => {
   const url = new URL(request.url, 'http://localhost');
-  // Cookies ignore the port, so this one has another name than that of the tutorial's page.
-  const session = /login=([\w-]+)/.exec(request.headers.cookie)?.[1];
+  // Cookies ignore the port, so the header also has those of other apps, such as the tutorial's page.
+  const session = /(?:^|; *)login=([\w-]+)/.exec(request.headers.cookie)?.[1];
   const answer = (type, body, more) => response.writeHead(200, { 'content-type': `${type}; charset=utf-8`, 'cache-control': 'no-store', ...more }).end(body);
   if (url.pathname === '/login' && request.method === 'POST') {
     const [id, user] = [randomUUID(), Buffer.concat(await request.toArray()).toString()];

@@ -22,7 +22,8 @@ const login = `<!doctype html><meta name="viewport" content="width=device-width"
 <script>new BroadcastChannel('logout').postMessage(null)</script>`;
 
 const server = createServer(async (request, response) => {
-  const id = /session=([\w-]+)/.exec(request.headers.cookie)?.[1];
+  // Cookies ignore the port, so the header also has those of other apps, whose names may end like this one.
+  const id = /(?:^|; *)session=([\w-]+)/.exec(request.headers.cookie)?.[1];
   const user = users.get(id);
   const answer = (type, body) => response.writeHead(200, { 'content-type': `${type}; charset=utf-8`, 'cache-control': 'no-store' }).end(body);
   if (request.url === '/login' && request.method === 'POST') {
