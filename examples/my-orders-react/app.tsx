@@ -1,8 +1,8 @@
-import { StrictMode, useEffect, useState, useSyncExternalStore, type MouseEvent } from 'react';
+import { StrictMode, useEffect, useState, useSyncExternalStore, useTransition, type MouseEvent } from 'react';
 import { createRoot } from 'react-dom/client';
 import { filter, subject, type Message, type Tidewire } from 'tidewire';
 import { useList, usePending } from 'tidewire/react';
-import { cancel, Refusals, requestSubject } from './cancellations';
+import { cancel, nameOf, Refusals, requestSubject } from './cancellations';
 import { client, hasSessionEnded, login } from './client';
 import { LogIn, logOut } from './login';
 
@@ -13,9 +13,11 @@ function Orders({ k, user, isConnected }: { k: Tidewire; user: string; isConnect
   const [problem, setProblem] = useState('');
   useEffect(() => k.on('error', ({ code, message }) => code === 'storage' && setProblem(message)), [k]);
   const list = useList<Order>(k, `${subject('orders', user)}/*`, { filter: filter({ item: { startsWith: search } }), order: '-key', limit: 5 });
+  const [isLoadingMore, load] = useTransition();
+  const loading = isConnected ? 'loading' : 'waiting for a connection';
   const notLive = list.asOf
-    ? `${isConnected ? 'stale' : 'offline'}, as of ${new Date(list.asOf).toLocaleTimeString()}`
-    : isConnected ? 'loading' : 'waiting for a connection';
+    ? `${isConnected ? 'stale' : 'offline'}, as of ${new Date(list.asOf).toLocaleString()}`
+    : list.error ? 'not loaded' : loading;
 
   return (
     <>
@@ -26,8 +28,8 @@ function Orders({ k, user, isConnected }: { k: Tidewire; user: string; isConnect
       <ul aria-busy={list.isPrevious}>
         {list.rows.map((order) => <Row key={`${order.subject} ${order.value.placed}`} k={k} order={order} />)}
       </ul>
-      {list.isLive && !list.rows.length && <p>No orders.</p>}
-      {list.hasMore && <button id="more" onClick={list.more}>More</button>}
+      {list.isLive && !list.rows.length && <p>{search ? 'No order matches.' : 'No orders.'}</p>}
+      {list.hasMore && <button id="more" onClick={() => load(list.more)}>{isLoadingMore ? `${loading}…` : 'More'}</button>}
     </>
   );
 }
@@ -43,7 +45,7 @@ function Row({ k, order: { subject, value } }: { k: Tidewire; order: Message<Ord
   };
   return (
     <li className={request && 'unsaved'}>
-      <span>{value.item}: {state}</span>{' '}
+      <span>{nameOf(subject, value)}: {state}</span>{' '}
       {/* A request survives a reload only once it is stored. */}
       {request && <small>cancellation {request.state === 'queued' && !request.isStored ? 'saving' : request.state}</small>}
       {!request && isOpen && <button onClick={onCancel}>Cancel</button>}

@@ -11,28 +11,32 @@ const DAY_MS = 86_400_000; // A cancellation that has waited for longer expires.
 
 export const requestSubject = (order: string) => order.replace('/orders/', '/order-requests/');
 
+/** Names an order by its own subject or that of its request. Two orders can have the same item. */
+export const nameOf = (subject: string, { item }: { item: string }) => `#${subject.split('/').at(-1)} ${item}`;
+
 /** Resolves to whether the shop has cancelled the order. */
 export async function cancel(k: Tidewire, order: string, { item, placed }: Omit<Cancellation, 'do'>): Promise<boolean> {
   const subject = requestSubject(order);
   if (k.pending.some((request) => request.subject === subject)) return false;
+  const name = nameOf(order, { item });
   // A retry keeps the message id of the failed attempt, which may have reached the shop.
   const mid = k.refused.find((request) => request.subject === subject && request.value.placed === placed)?.mid;
   try {
     const reply = await k.request(subject, { do: 'cancel', item, placed }, { mid, expiresMs: DAY_MS });
-    keepRefusal(item, reply);
+    keepRefusal(name, reply);
     return !reply.value.refused;
   } catch (thrown) {
     const error = thrown as TidewireError;
-    if (!k.refused.some((request) => request.mid === error.mid)) save(`refused/${error.mid}`, `${item} was not cancelled: ${error.message}`);
+    if (!k.refused.some((request) => request.mid === error.mid)) save(`refused/${error.mid}`, `${name} was not cancelled: ${error.message}`);
     return false;
   }
 }
 
 // The client gives a reply to one tab only, and does not keep it. So refusals go into localStorage.
-function keepRefusal(item: string, { subject, value }: Message<{ refused?: string }>) {
-  if (value.refused) save(`refused/${subject}`, `${item} was not cancelled: ${value.refused}`);
+function keepRefusal(name: string, { subject, value }: Message<{ refused?: string }>) {
+  if (value.refused) save(`refused/${subject}`, `${name} was not cancelled: ${value.refused}`);
 }
-client?.on('reply', ({ request, reply }: Reply) => reply && keepRefusal(request.value.item, reply));
+client?.on('reply', ({ request, reply }: Reply) => reply && keepRefusal(nameOf(request.subject, request.value), reply));
 
 export const hasUnsent = () => !!client?.pending.some(({ state }) => state === 'queued') || !!client?.refused.length;
 export const forgetCancellations = () => keys('').forEach((key) => localStorage.removeItem(PREFIX + key));
@@ -47,8 +51,8 @@ export function Refusals({ k }: { k: Tidewire }) {
   );
   return [
     ...keys('refused/').map((key) => refusal(key, localStorage.getItem(PREFIX + key), () => save(key, null))),
-    ...failed.map(({ mid, value, error }) => (
-      refusal(mid, `${value.item} ${error.code === 'uncertain' ? 'may not be' : 'was not'} cancelled: ${error.message}`, () => k.dismiss(mid))
+    ...failed.map(({ mid, subject, value, error }) => (
+      refusal(mid, `${nameOf(subject, value)} ${error.code === 'uncertain' ? 'may not be' : 'was not'} cancelled: ${error.message}`, () => k.dismiss(mid))
     )),
   ];
 }

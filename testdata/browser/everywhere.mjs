@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { device } from './device.mjs';
 import { engine, until } from './engines.mjs';
+import { DATE, setForeignCookies, underFaults } from './examplelib.mjs';
 import { relay } from './relay.mjs';
 
 export async function run(it) {
@@ -45,7 +46,7 @@ async function myOrders(it, { goto, run, shot }, page) {
   }));
   const says = (text) => until(text, () => run((text) => document.body.textContent.includes(text), text));
   const isQueued = () => says('cancellation queued');
-  const cancel = (item) => run((item) => [...document.querySelectorAll('li')].find((li) => li.textContent.startsWith(item)).querySelector('button').click(), item);
+  const cancel = (item) => run((item) => [...document.querySelectorAll('li')].find((li) => li.textContent.includes(item)).querySelector('button').click(), item);
   const goOnline = async () => {
     await node.up();
     await run(() => void dispatchEvent(new Event('online')));
@@ -54,10 +55,11 @@ async function myOrders(it, { goto, run, shot }, page) {
     await run(() => void document.body.append(Object.assign(document.createElement('iframe'), { src: '/' })));
     await until('the second tab', () => run(() => !!frames[0].document.querySelector('li')));
   };
-  const orders = Array.from({ length: 12 }, (_, i) => (i === 9 ? 'lamp, red: new' : `book ${21 - i}: new`));
+  const orders = Array.from({ length: 12 }, (_, i) => `#${21 - i} ${i === 9 ? 'lamp, red' : `book ${21 - i}`}: new`);
 
   await goto(page.url);
   await until('the login', () => run(() => !!document.querySelector('form') && !!navigator.serviceWorker.controller));
+  await run(setForeignCookies);
   await type(user);
   await click('form button');
   await shows('live', orders.slice(0, 5));
@@ -66,7 +68,7 @@ async function myOrders(it, { goto, run, shot }, page) {
 
   await run(() => new MutationObserver(() => (window.wasEmpty ||= !document.querySelector('li'))).observe(document.body, { childList: true, subtree: true }));
   await type('lamp, r');
-  await shows('live', ['lamp, red: new']);
+  await shows('live', ['#12 lamp, red: new']);
   await type('');
   await shows('live', orders.slice(0, 10));
   it.check(!await run(() => window.wasEmpty), 'the list was empty while the filter changed');
@@ -78,14 +80,14 @@ async function myOrders(it, { goto, run, shot }, page) {
     buttons[0].click();
     buttons[6].dispatchEvent(new MouseEvent('click', { bubbles: true, detail: 2 }));
   });
-  orders[0] = 'book 21: cancelled';
+  orders[0] = '#21 book 21: cancelled';
   await shows('live', orders.slice(0, 10));
 
   page.down();
   node.down();
   await shows('offline', orders.slice(0, 10));
   await click('li button');
-  orders[1] = 'book 20: new?';
+  orders[1] = '#20 book 20: new?';
   await shows('offline', orders.slice(0, 10));
   await isQueued();
   it.check((await stored()).some((key) => key.includes('/out/')), 'a queued cancellation is not stored');
@@ -93,7 +95,12 @@ async function myOrders(it, { goto, run, shot }, page) {
   await goto(`${page.url}/?again`);
   await shows('offline', orders.slice(0, 10));
   it.check(!await run(() => window.isOld), 'the page was not loaded again');
+  it.check(DATE.test(await run(() => document.querySelector('[role=status]').textContent)), 'the age of the list has no date');
   await shot('my-orders-offline');
+  await underFaults(page, async (fault) => {
+    await goto(`${page.url}/?${encodeURIComponent(fault)}`);
+    await shows('offline', orders.slice(0, 10));
+  });
 
   // A frame is a second tab with the same store. Without a network both show the publish, because either may send it.
   await run(() => void document.body.append(Object.assign(document.createElement('iframe'), { src: '/' })));
@@ -103,7 +110,7 @@ async function myOrders(it, { goto, run, shot }, page) {
   await page.up();
   await node.up();
   await run(() => [window, frames[0]].forEach((tab) => tab.dispatchEvent(new Event('online'))));
-  orders[1] = 'book 20: cancelled';
+  orders[1] = '#20 book 20: cancelled';
   await shows('live', orders.slice(0, 10));
   await until('the second tab to have it', () => run(() => frames[0].document.body.textContent.includes('book 20: cancelled')));
   await click('#more');
@@ -120,7 +127,7 @@ async function myOrders(it, { goto, run, shot }, page) {
   await until('the refusal', refusal);
   await shows('live', orders);
   await goto(`${page.url}/?refused`);
-  await until('the refusal after a reload', async () => /^book 19 was not cancelled/.test(await refusal()));
+  await until('the refusal after a reload', async () => /^#19 book 19 was not cancelled/.test(await refusal()));
   await shot('my-orders-refused');
   await click('.refused button');
   await until('no refusal', async () => !await refusal());
@@ -134,7 +141,7 @@ async function myOrders(it, { goto, run, shot }, page) {
   await isQueued();
   await fetch(`${it.args.shipping}?key=${user}/18`);
   await goOnline();
-  const tooLate = 'book 18 was not cancelled: it has already been sent';
+  const tooLate = '#18 book 18 was not cancelled: it has already been sent';
   await says(tooLate);
   await until('the refusal in the second tab', () => run((text) => frames[0].document.body.textContent.includes(text), tooLate));
   await goto(`${page.url}/?sent`);

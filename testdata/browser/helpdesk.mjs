@@ -1,6 +1,7 @@
 // Anna, Ben and an admin use examples/helpdesk. Each agent has a network that can be taken away.
 import { readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
+import { DATE, underFaults } from './examplelib.mjs';
 import { patiently } from './lib.mjs';
 import { relay } from './relay.mjs';
 
@@ -16,6 +17,7 @@ export async function run(it) {
   const ben = await Agent.logIn(it, context, 'ben', it.args.relays[1]);
 
   const [first, second] = await order(it, anna);
+  await otherTeam(anna);
   await viewers(anna, ben, first, second);
   await bothAssign(it, anna, ben, first);
   await offlineOverAReload(it, anna, ben, second);
@@ -27,6 +29,7 @@ export async function run(it) {
   await onASmallPhone(it, anna, first);
   await reloadedBeforeItIsStored(anna, ben, first);
   await draftOfANewTicket(ben);
+  await tooLong(it, ben);
   await refusedByTheNode(it, ben, admin, first);
   await notLoaded(ben);
   await sessionEnded(it, ben, first);
@@ -46,6 +49,23 @@ async function order(it, anna) {
   expect([all[0].priority, all.at(-1).priority], [12, 1], 'the highest and the lowest priority');
   it.check(firstPage.some(({ due }) => !due), 'tickets without a date are missing');
   return all.filter(({ isFree }) => isFree).map(({ id }) => id);
+}
+
+// Another team's queue begins at its top, and stays chosen over a reload.
+async function otherTeam(anna) {
+  const scrolled = anna.page.locator('.scroll:has(.queue)');
+  const shows = (team) => anna.page.getByRole('list', { name: `Queue of ${team}` }).locator('li').nth(29).waitFor();
+  await anna.press('technical');
+  await shows('technical');
+  await anna.page.reload();
+  await shows('technical');
+  await anna.press('billing');
+  await shows('billing');
+  await scrolled.evaluate((box) => (box.scrollTop = 800));
+  await anna.press('technical');
+  await shows('technical');
+  expect(await scrolled.evaluate((box) => box.scrollTop), 0, 'the scroll position');
+  await anna.press('billing');
 }
 
 async function viewers(anna, ben, first, second) {
@@ -70,7 +90,7 @@ async function bothAssign(it, anna, ben, ticket) {
   for (const agent of [anna, ben]) await eventually('one answer', async () => (await agent.notices()).length, 1);
   const [winner, loser] = (await anna.notices())[0].includes('yours') ? [anna, ben] : [ben, anna];
   expect(await winner.notices(), [`#${ticket} is yours.`], 'the first is told');
-  expect(await loser.notices(), [`${winner === anna ? 'Anna' : 'Ben'} has already taken #${ticket}.`], 'the second is told');
+  expect(await loser.notices(), [`#${ticket}: ${winner === anna ? 'Anna' : 'Ben'} has already taken it.`], 'the second is told');
   for (const agent of [anna, ben]) {
     await eventually('the assignee', () => agent.texts('.assignee b'), [winner.name]);
     expect(await agent.page.evaluate(() => [...window.states]), ['saving', 'queued', 'sent'], 'the states of the request');
@@ -101,7 +121,12 @@ async function offlineOverAReload(it, anna, ben, ticket) {
   await ben.page.reload();
   await eventually('the requests after the reload', () => ben.texts('.state'), ['queued', 'queued']);
   await eventually('the queue without a network', async () => (await ben.queue()).length, 30);
+  it.check(DATE.test((await ben.texts('.stale'))[0]), 'the age of the queue has no date');
   await it.shot(ben.page, 'helpdesk-offline');
+  await underFaults(ben.network, async () => {
+    await ben.page.reload();
+    await eventually('the stored app', async () => [(await ben.queue()).length, await ben.texts('.state')], [30, ['queued', 'queued']]);
+  });
 
   await ben.goOnline();
   await eventually('nothing waits', () => ben.texts('.state'), []);
@@ -221,7 +246,7 @@ async function fourOffline(it, anna, ben) {
   await ben.press('Assign to me');
   await eventually('Ben has it', () => ben.texts('.assignee b'), ['ben']);
   await anna.goOnline();
-  const refusal = `Ben has already taken #${tickets[0]}.`;
+  const refusal = `#${tickets[0]}: Ben has already taken it.`;
   const all = [refusal, ...tickets.slice(1).map((ticket) => `#${ticket} is yours.`)].sort();
   for (const agent of [anna, tab]) await eventually('all four answers', async () => (await agent.notices()).sort(), all);
   await it.shot(anna.page, 'helpdesk-answers');
@@ -242,8 +267,8 @@ async function onASmallPhone(it, anna, ticket) {
   await it.noOverflow(anna.page, 'a ticket on a small phone');
   await eventually('only the refusal stays', async () => {
     await anna.page.evaluate(() => window.endConfirmations());
-    return (await anna.notices()).map((text) => text.split(' #')[0]);
-  }, ['Ben has already taken']);
+    return (await anna.notices()).map((text) => text.split(': ')[1]);
+  }, ['Ben has already taken it.']);
   await anna.press('OK');
   await it.shot(anna.page, 'helpdesk-small');
   await anna.page.getByRole('link', { name: 'Queue' }).click();
@@ -293,10 +318,21 @@ async function draftOfANewTicket(ben) {
   await eventually('the comment', () => ben.thread(), ['Half a sentence']);
 }
 
+async function tooLong(it, ben) {
+  const field = ben.page.getByLabel('Comment');
+  await field.focus();
+  await ben.page.keyboard.insertText('x'.repeat(2300));
+  await field.press('Enter');
+  await eventually('the message', () => ben.texts('form p'), ['The text has 2300 characters, and the limit is 2000.']);
+  expect((await field.inputValue()).length, 2300, 'the length of the text');
+  await it.shot(ben.page, 'helpdesk-too-long');
+  await field.fill('');
+}
+
 // The node refuses a comment because Ben has left the team. Back in it, he tries again under the same message id.
 async function refusedByTheNode(it, ben, admin, ticket) {
   const membership = admin.getByRole('region', { name: 'billing' }).getByRole('checkbox', { name: 'ben' });
-  const text = 'Refused at first.';
+  const text = `Refused at first.${' And long.'.repeat(190)}`;
   const mids = new Set();
   ben.page.on('websocket', (socket) => socket.on('framesent', ({ payload }) => {
     for (const op of payload.split('\n')) if (op.includes(text)) mids.add(JSON.parse(op).mid);
@@ -308,8 +344,13 @@ async function refusedByTheNode(it, ben, admin, ticket) {
   await membership.click();
   await eventually('Ben is removed', () => membership.isChecked(), false);
   await ben.goOnline();
-  await eventually('the refusal', () => ben.notices(), [`“${text}” was not sent: the ticket is not in your teams.`]);
-  await it.shot(ben.page, 'helpdesk-refused');
+  await eventually('the refusal', () => ben.texts('.notices :is(span, q)'), [`#${ticket}: Not sent, because the ticket is not in your teams.`, text]);
+  for (const [name, size] of [['helpdesk-small-refused', SMALL_PHONE], ['helpdesk-refused', WINDOW]]) {
+    await ben.page.setViewportSize(size);
+    const [notices, button] = [await ben.page.locator('.notices').boundingBox(), await ben.page.getByRole('button', { name: 'Try again' }).boundingBox()];
+    it.check(button.y + button.height <= notices.y + notices.height, `${name}: the buttons are out of view`);
+    await it.shot(ben.page, name);
+  }
   await membership.click();
   await ben.page.locator('.thread li').first().waitFor();
   await ben.press('Try again');

@@ -1,5 +1,5 @@
 // An agent's screen: their teams, the queue of one team, and one ticket.
-import { useEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
+import { Fragment, useEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
 import { subject } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { Avatar } from './avatar';
@@ -12,7 +12,7 @@ import { NewTicket, TicketPane } from './ticket';
 
 export function Desk() {
   const { teams, members } = useTeams();
-  const [chosen, choose] = useState('');
+  const [chosen, choose] = useChosenTeam();
   const team = teams.includes(chosen) ? chosen : teams[0];
   const open = useOpenTicket();
   return (
@@ -21,8 +21,13 @@ export function Desk() {
         <div className="tabs">
           {teams.map((name) => <TeamTab key={name} team={name} viewing={open} isCurrent={name === team} onClick={() => choose(name)} />)}
         </div>
-        {team && <TeamQueue team={team} open={open} />}
-        {team && <NewTicket key={team} team={team} />}
+        {/* The key keeps one team's scroll position from the next team. */}
+        {team && (
+          <Fragment key={team}>
+            <TeamQueue team={team} open={open} />
+            <NewTicket team={team} />
+          </Fragment>
+        )}
         {!team && <ListState name="The list of your teams" of={members} />}
         {!team && members.asOf && <p className="empty">You are in no team. The admin can add you to one.</p>}
       </section>
@@ -50,6 +55,16 @@ function useTeams() {
     before.current = teams;
   }, [teams]);
   return { teams, members };
+}
+
+// The address has the chosen team, so it stays chosen over a reload.
+function useChosenTeam() {
+  const [team, setTeam] = useState(new URLSearchParams(location.search).get('team') ?? '');
+  const choose = (name: string) => {
+    history.replaceState(null, '', `?${new URLSearchParams({ as: me, team: name })}${location.hash}`);
+    setTeam(name);
+  };
+  return [team, choose] as const;
 }
 
 // The address has the open ticket, as in #1042, so it stays open over a reload.

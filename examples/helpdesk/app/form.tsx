@@ -15,15 +15,18 @@ interface Props {
   name: string;
   label: string;
   placeholder: string;
-  maxLength: number;
+  /** A longer text is kept and not sent. The attribute maxLength would cut a pasted text without a message. */
+  limit: number;
   button: string;
   onSend: (text: string, mid: string) => void;
 }
 
-export function TextForm({ name, label, button, onSend, ...input }: Props) {
+export function TextForm({ name, label, placeholder, limit, button, onSend }: Props) {
   const key = `draft/${name}`;
   const draft = new Map(useSaved<Draft>(key)).get(key);
   const isSubmitted = usePending(k).some(({ mid }) => mid === draft?.mid);
+  const shown = isSubmitted ? '' : draft?.text ?? '';
+  const excess = [...shown].length - limit; // The backend counts code points too.
   const submit = (event: FormEvent<HTMLFormElement>) => {
     event.preventDefault();
     const text = new FormData(event.currentTarget).get('text') as string;
@@ -34,10 +37,11 @@ export function TextForm({ name, label, button, onSend, ...input }: Props) {
   return (
     <form onSubmit={submit}>
       <input
-        {...input} name="text" aria-label={label} autoComplete="off" required value={isSubmitted ? '' : draft?.text ?? ''}
+        name="text" aria-label={label} placeholder={placeholder} autoComplete="off" required value={shown}
         onChange={({ target: { value: text } }) => save(key, text ? { text } : undefined)}
       />
-      <button>{button}</button>
+      <button disabled={excess > 0}>{button}</button>
+      {excess > 0 && <p className="refused" role="alert">The text has {limit + excess} characters, and the limit is {limit}.</p>}
     </form>
   );
 }

@@ -1,9 +1,10 @@
-import { StrictMode, useEffect, useState, useSyncExternalStore } from 'react';
+import { StrictMode, useEffect, useReducer, useState, useSyncExternalStore } from 'react';
 import { createRoot } from 'react-dom/client';
 import { Admin } from './admin';
 import { Avatar } from './avatar';
 import { hasSessionEnded, k, me } from './client';
 import { Desk } from './desk';
+import { CountStale } from './liststate';
 import { NotifyMe, unregister } from './notifications';
 import { Notices } from './notices';
 import { hasUnsent, send } from './requests';
@@ -27,7 +28,9 @@ function connection() {
 const Screen = me === 'admin' ? Admin : Desk;
 
 function App() {
-  const status = useSyncExternalStore(onConnection, connection);
+  const [staleLists, countStale] = useReducer((count, change: number) => count + change, 0);
+  const state = useSyncExternalStore(onConnection, connection);
+  const status = state === 'live' && staleLists ? 'out of date' : state;
   const [farewell, setFarewell] = useState<string>(); // It replaces all that the user has seen.
   const isLoggedIn = !farewell;
   useEffect(() => k.on('denied', ({ code }) => code === 'closed' && setFarewell(LOGGED_OUT)), []); // Another tab has logged out.
@@ -45,10 +48,10 @@ function App() {
     }
   };
   return (
-    <>
+    <CountStale value={countStale}>
       <header>
         <h1>Helpdesk</h1>
-        {isLoggedIn && <span role="status" className={`status ${status}`}>{status}</span>}
+        {isLoggedIn && <span role="status" className={status === 'live' ? 'status live' : 'status offline'}>{status}</span>}
         {isLoggedIn && me !== 'admin' && <NotifyMe />}
         <nav aria-label="Log in as">
           {[...AGENTS, 'admin'].map((user) => (
@@ -62,7 +65,7 @@ function App() {
       </header>
       {isLoggedIn && !hasSessionEnded ? <Screen /> : <p className="empty">{farewell ?? SESSION_ENDED}</p>}
       {isLoggedIn && <Notices onRetry={send} />}
-    </>
+    </CountStale>
   );
 }
 

@@ -1,27 +1,28 @@
 // Notices show the backend's answers, and the requests that got none, such as those that the node has refused.
-import { useEffect } from 'react';
+import { useEffect, type ReactNode } from 'react';
 import type { RequestOptions, TidewireError } from 'tidewire';
 import { useRefused } from 'tidewire/react';
 import { k } from './client';
-import { isRequest, textOf, type Answer, type Command } from './rows';
+import { describe, isRequest, type Answer, type Command } from './rows';
 import { save, useSaved } from './saved';
 
 const CONFIRMATION_MS = 6000;
+const FINAL = ['bad_request', 'bad_subject', 'too_large']; // The same request would get these errors again.
 
-interface Notice extends Answer {
+type About = Partial<ReturnType<typeof describe>>;
+
+interface Notice extends Answer, About {
   at: number;
-  /** The user has typed this for the refused request. */
-  text?: string;
 }
 
 /** Saves an answer, because the client gives a reply to one tab only, and does not keep it. */
-export function show(answer: Answer, id: string = crypto.randomUUID(), text?: string) {
-  if (answer.done ?? answer.refused) save(`notice/${id}`, { ...answer, at: Date.now(), text: answer.refused && text });
+export function show(answer: Answer, id: string = crypto.randomUUID(), about?: About) {
+  if (answer.done ?? answer.refused) save(`notice/${id}`, { ...answer, ...(answer.refused && about), at: Date.now() });
 }
 
 /** Shows why a request has failed, unless `k.refused` has it. */
-export function showFailure({ mid, message }: TidewireError, text?: string) {
-  if (!k.refused.some((request) => request.mid === mid)) show({ refused: message }, mid, text);
+export function showFailure({ mid, message }: TidewireError, about: About) {
+  if (!k.refused.some((request) => request.mid === mid)) show({ refused: message }, mid, about);
 }
 
 // The client reports only once that it cannot store a request, which then stays `saving`.
@@ -37,11 +38,10 @@ export function Notices({ onRetry }: { onRetry: (to: string, command: Command, o
   return (
     <div className="notices" role="log">
       {failed.map(({ mid, subject, value, error }) => (
-        <p key={mid} className="refused">
-          <span>{textOf(value) ? `“${textOf(value)}”` : 'Your request'} {whatHappened(error)}</span>
-          <button onClick={() => onRetry(subject, value, { mid })}>Try again</button>
+        <Refusal key={mid} {...describe({ subject, value })} reason={whatHappened(error)}>
+          {!FINAL.includes(error.code) && <button onClick={() => onRetry(subject, value, { mid })}>Try again</button>}
           <button onClick={() => void k.dismiss(mid)}>OK</button>
-        </p>
+        </Refusal>
       ))}
       {notices.map(([key, notice]) => <AnswerNotice key={key} savedAs={key} notice={notice} />)}
     </div>
@@ -49,20 +49,27 @@ export function Notices({ onRetry }: { onRetry: (to: string, command: Command, o
 }
 
 // A confirmation disappears by itself, and a refusal stays until it is dismissed.
-function AnswerNotice({ savedAs, notice: { done, refused, text } }: { savedAs: string; notice: Notice }) {
+function AnswerNotice({ savedAs, notice: { done, refused, row, text } }: { savedAs: string; notice: Notice }) {
   useEffect(() => {
     const timer = refused ? undefined : setTimeout(() => save(savedAs, undefined), CONFIRMATION_MS);
     return () => clearTimeout(timer);
   }, [savedAs, refused]);
+  const ok = <button onClick={() => save(savedAs, undefined)}>OK</button>;
+  return refused ? <Refusal row={row} text={text} reason={refused}>{ok}</Refusal> : <p className="done"><span>{done}</span>{ok}</p>;
+}
+
+// The user's text comes last, because a long one would push the reason and the buttons out of view.
+function Refusal({ row, reason, text, children }: About & { reason: string; children: ReactNode }) {
   return (
-    <p className={refused ? 'refused' : 'done'}>
-      <span>{refused ?? done}{text && ` You wrote: “${text}”`}</span>
-      <button onClick={() => save(savedAs, undefined)}>OK</button>
+    <p className="refused">
+      <span>{row && `${row}: `}{reason}</span>
+      {children}
+      {text && <q tabIndex={0}>{text}</q>}
     </p>
   );
 }
 
 function whatHappened({ code, message }: TidewireError): string {
-  if (code === 'forbidden') return 'was not sent: the ticket is not in your teams.';
-  return `${code === 'uncertain' ? 'may not have arrived' : 'was not sent'}: ${message}`;
+  if (code === 'forbidden') return 'Not sent, because the ticket is not in your teams.';
+  return `${code === 'uncertain' ? 'Maybe not sent' : 'Not sent'}: ${message}`;
 }

@@ -82,7 +82,7 @@ async function usableEndpoint() {
 }
 
 async function pushKey() {
-  const response = await fetch('/push-key');
+  const response = await fetch('/push-key', { signal: AbortSignal.timeout(10_000) });
   if (!response.ok) throw new Error(`the backend answers ${response.status}.`);
   return response.text();
 }

@@ -1,5 +1,5 @@
 // A team's tickets. The node sorts them, so the first page has the 30 most urgent ones.
-import type { ReactNode } from 'react';
+import { useTransition, type ReactNode } from 'react';
 import { useList } from 'tidewire/react';
 import { k } from './client';
 import { ListState } from './liststate';
@@ -15,6 +15,8 @@ interface Props {
 
 export function Queue({ team, open, children }: Props) {
   const { rows, hasMore, more, error, isLive, asOf } = useList<Ticket>(k, `/queue/${team}/*`, { limit: 30 });
+  const [isLoading, load] = useTransition();
+  const loading = isLive ? 'Loading…' : 'Waiting for a connection…';
   return (
     <div className="scroll">
       <ListState name="The queue" of={{ error, isLive, asOf }} />
@@ -31,7 +33,7 @@ export function Queue({ team, open, children }: Props) {
           </li>
         ))}
       </ol>
-      {hasMore && <button className="more" onClick={() => void more()}>Show more</button>}
+      {hasMore && <button className="more" onClick={() => load(more)}>{isLoading ? loading : 'Show more'}</button>}
     </div>
   );
 }

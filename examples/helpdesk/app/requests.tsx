@@ -4,7 +4,7 @@ import { usePending } from 'tidewire/react';
 import { k } from './client';
 import { dropDraft } from './form';
 import { show, showFailure } from './notices';
-import { isRequest, textOf, type Answer, type Command } from './rows';
+import { describe, isRequest, type Answer, type Asked, type Command } from './rows';
 import { saved } from './saved';
 
 /**
@@ -18,14 +18,15 @@ export function ask(about: number | `new/${string}` | 'members', command: Comman
 /** Sends a request. With the `mid` of a failed one it is a retry, which the backend applies only once. */
 export function send(to: string, command: Command, { mid = crypto.randomUUID(), after }: RequestOptions) {
   if (k.pending.some((request) => request.mid === mid)) return;
+  const about = describe({ subject: to, value: command });
   k.request<Answer>(to, command, { mid, after }).then(
-    (reply) => show(reply.value, mid, textOf(command)),
-    (error: TidewireError) => showFailure(error, textOf(command)),
+    (reply) => show(reply.value, mid, about),
+    (error: TidewireError) => showFailure(error, about),
   ).finally(() => dropDraft(mid));
 }
 
 // A request from before a reload has no promise any more.
-k.on('reply', ({ request, reply }: Reply<Answer>) => reply && show(reply.value, request.mid, textOf(request.value as Command)));
+k.on('reply', ({ request, reply }: Reply<Answer>) => reply && show(reply.value, request.mid, describe(request as Asked)));
 
 /** Returns whether a logout would delete a request or a text that the backend has not got or has refused. */
 export function hasUnsent(): boolean {

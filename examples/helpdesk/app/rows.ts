@@ -31,8 +31,21 @@ export type Command =
   | { do: 'move'; team: string }
   | { do: 'add' | 'remove'; user: string; team: string };
 
-/** Returns what the user has typed for a command. */
-export const textOf = (command: Command) => ('text' in command ? command.text : undefined);
+/** The client gives a pending, a refused and an answered request in this form. */
+export interface Asked {
+  subject: string;
+  value: Command;
+}
+
+/** Returns the name of the row that a request is about, and the text that the user has typed for it. */
+export function describe({ subject, value }: Asked): { row: string; text?: string } {
+  const key = subject.split('/').at(-1);
+  if ('user' in value) return { row: `${value.user} in ${value.team}` };
+  return { row: value.do === 'create' ? `#${value.id}` : `#${key}`, text: 'text' in value ? value.text : undefined };
+}
+
+/** Formats a time with its date, because a stored list or a comment can be days old. */
+export const dateAndTime = (time: number | string) => new Date(time).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short' });
 
 /** Tells requests from receipts and devices, which wait in the same outbox. */
 export const isRequest = (publish: { subject: string }) => publish.subject.startsWith('/commands/');

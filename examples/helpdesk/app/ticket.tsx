@@ -10,7 +10,7 @@ import { useReceipt } from './notifications';
 import { People, usePeople } from './presence';
 import { Facts, Priority } from './queue';
 import { ask, State, useCreating, useWaiting } from './requests';
-import type { Command, Comment, Ticket } from './rows';
+import { dateAndTime, type Command, type Comment, type Ticket } from './rows';
 
 export function TicketPane({ id }: { id: number }) {
   const creating = useCreating(id);
@@ -22,7 +22,7 @@ export function TicketPane({ id }: { id: number }) {
   return (
     <>
       {creating ? <Draft id={id} creating={creating} /> : <Existing id={id} />}
-      <TextForm name={String(id)} label="Comment" placeholder="Write a comment" maxLength={2000} button="Send" onSend={comment} />
+      <TextForm name={String(id)} label="Comment" placeholder="Write a comment" limit={2000} button="Send" onSend={comment} />
     </>
   );
 }
@@ -34,7 +34,7 @@ export function NewTicket({ team }: { team: string }) {
     ask(`new/${team}`, { do: 'create', id, text }, { mid });
     location.hash = String(id);
   };
-  return <TextForm name={`new/${team}`} label="New ticket" placeholder="Title of a new ticket" maxLength={100} button="Create" onSend={create} />;
+  return <TextForm name={`new/${team}`} label="New ticket" placeholder="Title of a new ticket" limit={100} button="Create" onSend={create} />;
 }
 
 // No rule allows anything for this ticket yet. So it opens no lists, and its comments wait for the reply.
@@ -91,7 +91,7 @@ function Thread({ comments, waiting }: { comments: Comment[]; waiting: Pending<C
       <ol aria-label="Thread">
         {comments.map(({ id, author, text, created }) => (
           <Entry key={id} author={author} text={text}>
-            <time dateTime={created}>{new Date(created).toLocaleTimeString('en', { timeStyle: 'short' })}</time>
+            <time dateTime={created}>{dateAndTime(created)}</time>
           </Entry>
         ))}
         {waiting.map((request) => request.value.do === 'comment' && (

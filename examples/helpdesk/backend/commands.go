@@ -27,7 +27,8 @@ type command struct {
 	User string `json:"user"` // for add and remove
 }
 
-// reply has what the app tells its user. It is empty if the changed row says enough.
+// reply has what the app tells its user. It is empty if the changed row says enough. A refusal gives only the
+// reason, because the app puts the row's name before it.
 type reply struct {
 	Done    string `json:"done,omitempty"`
 	Refused string `json:"refused,omitempty"`
@@ -57,7 +58,7 @@ func apply(db *database, user string, request *kgo.Record) reply {
 		return move(db, t, c.Team)
 	case !db.members[member{User: user, Team: t.Team}]:
 		// The node has checked this too, but the request may have waited in Kafka since then.
-		return refused("#%d is not in your teams.", t.ID)
+		return refused("The ticket is not in your teams.")
 	case c.Do == "assign":
 		return assign(db, t, user)
 	case c.Do == "comment":
@@ -74,7 +75,7 @@ func create(db *database, user string, t ticket) reply {
 	case !db.members[member{User: user, Team: t.Team}]:
 		return refused("That is not one of your teams.")
 	case exists || t.ID < 1:
-		return refused("The number %d is not free.", t.ID)
+		return refused("The number is not free.")
 	case strings.TrimSpace(t.Title) == "" || utf8.RuneCountInString(t.Title) > maxTitleLength:
 		return refused("A title needs 1 to %d characters.", maxTitleLength)
 	}
@@ -84,7 +85,7 @@ func create(db *database, user string, t ticket) reply {
 
 func assign(db *database, t ticket, user string) reply {
 	if t.Assignee != "" && t.Assignee != user {
-		return refused("%s has already taken #%d.", users[t.Assignee], t.ID)
+		return refused("%s has already taken it.", users[t.Assignee])
 	}
 	t.Assignee = user
 	db.putTicket(t)
