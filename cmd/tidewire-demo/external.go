@@ -89,7 +89,7 @@ func (o *externalCluster) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(pageFiles()))
 	mux.HandleFunc("GET /demo/config", func(rw http.ResponseWriter, _ *http.Request) {
-		reply(rw, map[string]any{"nodes": o.nodes(), "manual": stoppedWith, "orders": o.cfg.hasOrders()})
+		reply(rw, map[string]any{"run": runID, "nodes": o.nodes(), "manual": stoppedWith, "orders": o.cfg.hasOrders()})
 	})
 	mux.HandleFunc("GET /demo/status", o.status)
 	return guard(&o.cfg, mux)
@@ -108,7 +108,7 @@ func (o *externalCluster) status(rw http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		o.cfg.log.Warn().Err(err).Msg("could not get the status of any node")
 	}
-	out := statusView{Nodes: o.nodes(), Groups: []bridge.GroupStatus{}, Partitions: []bridge.PartitionStatus{}}
+	out := statusView{Run: runID, Nodes: o.nodes(), Groups: []bridge.GroupStatus{}, Partitions: []bridge.PartitionStatus{}}
 	for _, s := range all {
 		for i := range out.Nodes {
 			if v := &out.Nodes[i]; v.ID == string(s.Node) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"crypto/rand"
 	"embed"
 	"encoding/json"
 	"io/fs"
@@ -17,6 +18,9 @@ import (
 
 //go:embed page
 var page embed.FS
+
+// runID tells the page that the demo has restarted, so that it drops the records and positions of the run before.
+var runID = rand.Text()
 
 // web serves the page, and its requests to the demo itself: /demo/config, /demo/status, and POST
 // /demo/crash, /demo/stop and /demo/start with ?node=n1. A request that crashes the node through which it came may get
@@ -180,12 +184,13 @@ func (w *web) config(rw http.ResponseWriter, r *http.Request) {
 		}
 		out = append(out, v)
 	}
-	reply(rw, map[string]any{"nodes": out, "orders": w.nodes.cfg.hasOrders()})
+	reply(rw, map[string]any{"run": runID, "nodes": out, "orders": w.nodes.cfg.hasOrders()})
 }
 
 // statusView is the answer to /demo/status. Groups and partitions are as the node with the latest
 // state sees them.
 type statusView struct {
+	Run        string                   `json:"run"`
 	Nodes      []nodeView               `json:"nodes"`
 	Groups     []bridge.GroupStatus     `json:"groups"`
 	Partitions []bridge.PartitionStatus `json:"partitions"`
@@ -193,7 +198,7 @@ type statusView struct {
 
 func (w *web) status(rw http.ResponseWriter, r *http.Request) {
 	var all []*bridge.NodeStatus
-	out := statusView{Groups: []bridge.GroupStatus{}, Partitions: []bridge.PartitionStatus{}}
+	out := statusView{Run: runID, Groups: []bridge.GroupStatus{}, Partitions: []bridge.PartitionStatus{}}
 	for _, n := range w.nodes.all {
 		v := n.view()
 		var s *bridge.NodeStatus

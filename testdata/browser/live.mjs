@@ -26,7 +26,7 @@ export async function run(it) {
     await page.getByLabel('Message').press('Enter');
   }
   await it.until('all lines are written', page, () => !document.querySelector('#chat .waiting'));
-  const later = await it.page(await it.browser(), it.args.page); // Tabs of one browser would share their store.
+  const later = await it.page(await it.browser(), it.args.page);
   await it.until('the lines in a later tab', later, () => document.getElementById('chat').textContent.match(/line \d+/g)?.length === 16);
   const shown = (await later.locator('#chat').textContent()).match(/line \d+/g).join();
   it.check(shown === lines.join(), `a later tab shows ${shown}`);

@@ -31,9 +31,16 @@ export async function run(it) {
   });
   it.check(isInView, 'the line that was the first has left the view');
 
-  // The page restores the newest 20 lines at least, and scrolling back then starts at the position of the reload.
+  await page.locator('#flight').check();
+  await button.click();
+  it.check(await page.locator('#earlier-note').textContent() === 'Earlier messages need a connection.', 'flight mode gets no note');
+  await it.shots(page, 'page-earlier-in-flight');
+  await page.locator('#flight').uncheck();
+
+  // The page restores its lines, and scrolling back continues before them.
   await page.reload();
-  await it.until('the restored lines', page, () => document.getElementById('chat').textContent.includes('old 70.'));
+  await shows(31);
+  await page.locator('#where', { hasText: 'on node' }).waitFor();
   while (await button.isVisible()) {
     const lines = await page.locator('#chat li').count();
     await button.click();

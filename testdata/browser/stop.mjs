@@ -59,7 +59,10 @@ async function loseTheDemo(it, page) {
 async function loseMajority(it, context, first) {
   const tab = await it.page(context, it.args.page);
   await tab.getByRole('button', { name: 'Crash n2' }).click();
-  for (const page of [tab, first]) await page.getByText('2 of 3 nodes are down').waitFor();
+  for (const page of [tab, first]) {
+    await page.locator('#majority').getByText('2 of 3 nodes are down').waitFor();
+    it.check(await page.locator('#where.bad').count() === 1, 'the header disagrees with the explanation');
+  }
   await it.shots(tab, 'page-two-crashed');
   await tab.getByRole('button', { name: 'Start n2 again' }).click();
   await it.reaches('n2', 'running');

@@ -49,6 +49,8 @@ export async function run(it) {
 
   await page.getByLabel('Message').fill('half a thought');
   await page.reload();
+  await shows(it, page, { '#where': 'flight mode', '#chat .waiting .meta': 'queued' });
+  await page.locator('#flight').uncheck();
   await arrives('from a plane');
   const typed = [await page.getByLabel('Name').inputValue(), await page.getByLabel('Message').inputValue()];
   it.check(typed.join() === 'Zoe,half a thought', `after the reload, the form has ${typed}`);

@@ -1,12 +1,14 @@
 // The demo's page.
 import { Tidewire, indexedDBStore } from './tidewire.js';
-import { CHAT, CHAT_PAGE, offerEarlier, restoreChat, savedChat, showEarlier, showMessage } from './chat.js';
-import { showForm } from './compose.js';
+import { CHAT, CHAT_PAGE, followChat, restoreChat, savedChat, showMessage } from './chat.js';
+import { mayLoseMessage, showForm } from './compose.js';
 import { Count } from './count.js';
 import { $, element, put } from './dom.js';
 import { FlightSocket, isInFlight } from './flight.js';
 import { showOrders } from './orders.js';
-import { PageStorage } from './storage.js';
+import { PageStorage, claimDevice, load, save } from './storage.js';
+
+const NO_DEMO = 'the demo does not answer';
 
 function logEvent(text) {
   const li = element('li');
@@ -64,36 +66,62 @@ function draw() {
   dirty.clear();
 }
 
+const ask = async (path) => (await fetch(path, { signal: AbortSignal.timeout(5000) })).json();
+
+// loadConfig asks until the demo answers, because the page's address is unavailable while its node starts or stops.
+async function loadConfig() {
+  for (;;) {
+    const config = await ask('/demo/config').catch(() => put('where', NO_DEMO));
+    if (config) return config;
+    await new Promise((resolve) => setTimeout(resolve, 1000));
+  }
+}
+
 // The connection. The page starts on the node that it was loaded from.
 let received = 0, moves = 0, here = null;
 // manual is the command with which people kill nodes that the demo does not run itself.
-const { nodes, manual, orders: hasOrders } = await (await fetch('/demo/config')).json();
+const { nodes, manual, run, orders: hasOrders } = await loadConfig();
+if ((load('run') ?? run) !== run) logEvent('the demo has restarted, so this page starts anew');
+save('run', run);
 nodes.sort((a, b) => (String(b.port) === location.port) - (String(a.port) === location.port));
 const client = new Tidewire({
   nodes: nodes.map((n) => `ws://${location.hostname}:${n.port}`), inOrder: true,
-  store: indexedDBStore(), storeKey: 'demo', WebSocket: FlightSocket,
+  store: indexedDBStore(), storeKey: await claimDevice(), WebSocket: FlightSocket,
 });
 
-function where(text, node) {
-  here = node ?? null;
-  put('where', text);
-  $('where').classList.toggle('off', !node);
-  const at = nodes.find((n) => n.id === node);
+let last; // the node before
+let outage = ''; // It says in a few words why the cluster gets no new records.
+let failures = 0; // This many requests for the status have failed in a row.
+const MAX_FAILURES = 3; // The address is unavailable for a moment while its node starts or stops.
+
+function connection() {
+  if (isInFlight()) return outage ? `flight mode, ${outage}` : 'flight mode';
+  if (outage) return outage; // A node keeps its connections for some seconds after it has lost its majority.
+  if (here) return `on node ${here}`;
+  if (client.state === 'paused') return 'paused while hidden';
+  if (failures >= MAX_FAILURES) return NO_DEMO;
+  return last ? `left ${last}, moving…` : 'connecting…';
+}
+
+function showWhere() {
+  put('where', connection());
+  $('where').classList.toggle('off', !here);
+  $('where').classList.toggle('bad', Boolean(outage));
+  const at = nodes.find((n) => n.id === here);
   if (!at?.admin) return; // The link stays, so that the header does not move.
   $('console').hidden = false;
   $('console').href = `http://${location.hostname}:${at.admin}/console/`;
 }
-let last; // the node before
 client.on('live', ({ node }) => {
-  where(`on node ${node}`, node);
   if (!last) logEvent(`connected to ${node}`);
-  last = node;
+  here = last = node;
+  showWhere();
 });
 function showOffline() {
-  if (isInFlight()) where('flight mode');
-  else if (client.state === 'paused') where('paused while hidden');
-  else where(last ? `left ${last}, moving…` : 'connecting…');
+  here = null;
+  showWhere();
 }
+showWhere();
 for (const event of ['connecting', 'paused']) client.on(event, showOffline);
 $('flight').addEventListener('change', () => {
   logEvent(`flight mode ${isInFlight() ? 'on' : 'off'}`);
@@ -107,7 +135,7 @@ const counts = [];
 // stream prepares a subscription. After a reload, `before` has the last result of state(), which must be shown before
 // start().
 function stream(subject, from, show, state) {
-  const storage = new PageStorage(subject, () => ({ count: count.save(), shown: state() }));
+  const storage = new PageStorage(subject, run, () => ({ count: count.save(), shown: state() }));
   const count = new Count(/^\/[^/]+\/\*$/.test(subject), storage.before?.count);
   counts.push(count);
   const start = () => {
@@ -117,7 +145,7 @@ function stream(subject, from, show, state) {
       if (count.add(m)) show(m);
     });
     s.on('gap', (gap) => {
-      if (gap.reason.startsWith('last_')) return offerEarlier(); // Nothing is lost: the search for older records had to stop.
+      if (gap.reason.startsWith('last_')) return; // Nothing is lost: the search for older records had to stop.
       count.gap(gap);
       logEvent(`${subject}: records lost (${gap.reason})`);
     });
@@ -144,9 +172,9 @@ if (hasOrders) showOrders(client);
 else $('orders-part').hidden = true;
 
 const total = (what) => counts.reduce((sum, c) => sum + c[what], 0);
+const missed = () => (counts.some((c) => c.isUncounted) ? 'some' : total('missed'));
 const priced = prices.start();
-const room = talk.start();
-$('earlier').addEventListener('click', () => showEarlier(room));
+followChat(client, talk.start());
 let recovery; // set when the client has resumed after a break or a reload
 priced.on('recovered', (r) => (recovery = r));
 // `live` comes after the records that had waited, which show whether any was missed.
@@ -156,7 +184,7 @@ priced.on('live', () => {
   recovery = undefined;
   const how = !previous ? `reloaded, resumed on ${node} where the page was` :
     `${previous === node ? `back on ${node}` : `moved ${previous} → ${node}`}, resumed`;
-  logEvent(`${how}, missed ${total('missed')}, repeated ${total('repeated')}`);
+  logEvent(`${how}, missed ${missed()}, repeated ${total('repeated')}`);
 });
 globalThis.tidewire = client; // for the curious
 
@@ -166,9 +194,9 @@ setInterval(() => {
   put('rate', received - counted);
   counted = received;
   put('moves', moves);
-  for (const what of ['missed', 'repeated']) {
-    put(what, total(what));
-    $(what).classList.toggle('bad', total(what) > 0);
+  for (const [id, value] of [['missed', missed()], ['repeated', total('repeated')]]) {
+    put(id, value);
+    $(id).classList.toggle('bad', value !== 0);
   }
 }, 1000);
 
@@ -193,10 +221,21 @@ function cells(kind, key, values) {
   values.forEach((v, i) => { if (r.tds[i].textContent !== String(v)) r.tds[i].textContent = String(v); });
 }
 
+// table shows lines whose first value is their key. It drops the others, which no running node reports any more.
+function table(kind, lines) {
+  for (const [key, r] of rows[kind]) {
+    if (lines.some((values) => values[0] === key)) continue;
+    r.root.remove();
+    rows[kind].delete(key);
+  }
+  for (const values of lines) cells(kind, values[0], values);
+}
+
 async function control(what, id) {
   logEvent(what === 'crash' ? `crashing ${id} with kill -9` : `starting ${id} from its data directory`);
+  const url = `/demo/${what}?node=${encodeURIComponent(id)}`;
   try {
-    const answer = await fetch(`/demo/${what}?node=${encodeURIComponent(id)}`, { method: 'POST' });
+    const answer = await fetch(url, { method: 'POST', signal: AbortSignal.timeout(10_000) });
     if (!answer.ok) logEvent(`${id}: ${await answer.text()}`);
   } catch {
     // The request passes through the node at the page's address, which cannot report its own crash.
@@ -239,21 +278,26 @@ $('stop-here').addEventListener('click', onSingleClick(() => control(...(revive 
 
 const NUMBERS = ['none', 'one', 'two'];
 
-/** @type {(nodes: {state: string, ready: boolean}[]) => {needed: number, advice: string}} */
+/** @type {(nodes: {state: string, ready: boolean}[]) => {needed: number, headline: string, advice: string}} */
 function majorityOf(nodes) {
   const majority = Math.floor(nodes.length / 2) + 1;
   const up = nodes.filter((n) => n.state === 'running' || n.state === 'starting').length;
   const needed = Math.max(0, majority - up);
   if (needed) {
-    const down = `${nodes.length - up} of ${nodes.length} nodes are down, and new records need ${NUMBERS[majority] ?? majority} that run.`;
-    return { needed, advice: `${down} Start ${NUMBERS[needed] ?? needed} again: nothing is lost.` };
+    const headline = `${nodes.length - up} of ${nodes.length} nodes are down`;
+    const down = `${headline}, and new records need ${NUMBERS[majority] ?? majority} that run.`;
+    return { needed, headline, advice: `${down} Start ${NUMBERS[needed] ?? needed} again: nothing is lost.` };
   }
-  const isWaiting = !here && !nodes.some((n) => n.state === 'running' && n.ready);
-  return { needed, advice: isWaiting ? 'Enough nodes are up. Records continue as soon as they are ready.' : '' };
+  const ready = nodes.filter((n) => n.state === 'running' && n.ready).length;
+  // A busy node may miss a request for its status. So too few ready nodes prolong an outage, but begin none.
+  const isWaiting = outage ? ready < majority : !here && !ready;
+  if (!isWaiting) return { needed, headline: '', advice: '' };
+  return { needed, headline: 'waiting for nodes…', advice: 'Enough nodes are up. Records continue as soon as they are ready.' };
 }
 
 function showMajority(nodes) {
-  const { needed, advice } = majorityOf(nodes);
+  const { needed, headline, advice } = majorityOf(nodes);
+  outage = headline;
   const next = nodes.find((n) => n.state === 'stopped') ?? nodes.find((n) => n.state === 'stopping');
   revive = needed ? next?.id : undefined;
   $('majority').hidden = !advice;
@@ -276,31 +320,38 @@ function reconnectToNew(nodes) {
 
 // showUnknown replaces the last status, which would show running nodes after the demo has ended.
 function showUnknown() {
-  logEvent('the demo does not answer');
+  logEvent(NO_DEMO);
   for (const id of rows.nodes.keys()) showNode({ id, state: 'unknown' });
+  for (const kind of ['groups', 'partitions']) table(kind, []);
+  outage = '';
   $('majority').hidden = true;
   wereReady = [];
   $('stop-here').disabled = true;
 }
 
-let asking = false, failures = 0;
+let asking = false;
 async function refresh() {
   if (asking) return;
   asking = true;
   try {
-    const s = await (await fetch('/demo/status', { signal: AbortSignal.timeout(5000) })).json();
+    const s = await ask('/demo/status');
+    // A restarted demo has new nodes, which know none of this page's positions.
+    if (s.run !== run && !mayLoseMessage(client)) {
+      clearInterval(poll); // A second reload would interrupt a slow first one.
+      return location.reload();
+    }
     failures = 0;
     s.nodes.forEach(showNode);
     showMajority(s.nodes);
     reconnectToNew(s.nodes);
-    for (const g of s.groups) cells('groups', g.group, [g.group, g.leader || 'none', g.term, g.applied]);
-    for (const p of s.partitions) cells('partitions', `${p.topic}/${p.partition}`, [`${p.topic}/${p.partition}`, p.coordinator || 'none', p.epoch, p.seqno]);
+    table('groups', s.groups.map((g) => [g.group, g.leader || 'none', g.term, g.applied]));
+    table('partitions', s.partitions.map((p) => [`${p.topic}/${p.partition}`, p.coordinator || 'none', p.epoch, p.seqno]));
   } catch {
-    // The address is unavailable for a moment while its node starts or stops, so one failure means nothing.
-    if (++failures === 3) showUnknown();
+    if (++failures === MAX_FAILURES) showUnknown();
   } finally {
     asking = false;
+    showWhere();
   }
 }
 refresh();
-setInterval(refresh, 1000);
+const poll = setInterval(refresh, 1000);

@@ -33,11 +33,8 @@ export function chatLine(from, text) {
   const li = newLine(from, text), lines = $('chat');
   keepEnd(() => {
     lines.append(li);
-    if (lines.childElementCount >= CHAT_PAGE) offerEarlier();
-    while (lines.childElementCount > MAX_LINES) {
-      lines.firstChild.remove();
-      endEarlier(FULL); // Earlier messages would leave a hole where this line was.
-    }
+    while (lines.childElementCount > MAX_LINES) lines.firstChild.remove();
+    offerEarlier();
   });
   return li;
 }
@@ -49,55 +46,59 @@ function contentOf(m) {
   return isMessage ? [String(d.from ?? '?'), String(d.text)] : ['?', { text: d, bytes: '(bytes)', null: '(tombstone)' }[m.kind] ?? m.json];
 }
 
-const FULL = `This page shows at most ${MAX_LINES.toLocaleString('en')} messages.`;
-let hasEarlier = true, isLoadingEarlier = false;
+let room; // This is the chat's subscription.
+let isLoadingEarlier = false;
+let progress = ''; // This note says what has become of the last click for earlier messages.
 
-export function offerEarlier() {
-  $('earlier').hidden = !hasEarlier;
+// endOfChat returns why there are no earlier messages to show, or nothing if there may be some.
+function endOfChat() {
+  // A full chat drops its first lines, so earlier messages would leave a hole.
+  if ($('chat').childElementCount + CHAT_PAGE > MAX_LINES) return `This page shows at most ${MAX_LINES.toLocaleString('en')} messages.`;
+  if (room?.hasEarlier !== false) return '';
+  return room.lastLimited ? `Earlier messages are out of reach (${room.lastLimited}).` : 'This is the start of the chat.';
 }
 
-function noteEarlier(text) {
-  put('earlier-note', text);
-  $('earlier-note').hidden = !text;
+function offerEarlier(note = progress) {
+  progress = note;
+  const end = endOfChat(), lines = $('chat').childElementCount;
+  if (end && document.activeElement === $('earlier')) $('chat-log').focus({ preventScroll: true });
+  // After a reload, only the next page says whether there are more.
+  $('earlier').hidden = Boolean(end) || !(room?.hasEarlier ?? lines >= CHAT_PAGE);
+  put('earlier-note', end || progress);
+  $('earlier-note').hidden = end ? !lines : !progress;
 }
 
-function endEarlier(why) {
-  if (document.activeElement === $('earlier')) $('chat-log').focus({ preventScroll: true });
-  hasEarlier = false;
-  offerEarlier();
-  noteEarlier(why);
-}
-
-// newEarlier returns the next page with lines that are not shown. After a reload, the first pages have the restored
-// ones.
-async function newEarlier(room) {
-  for (;;) {
-    const page = await room.earlier({ limit: CHAT_PAGE, signal: AbortSignal.timeout(10_000) });
-    const shown = new Set([...$('chat').children].map((li) => String(li.saved[2])));
-    const records = page.records.filter((m) => !shown.has(String(m.position)));
-    if (records.length || !page.records.length || !page.hasMore) return { ...page, records };
-  }
-}
-
-export async function showEarlier(room) {
-  if (isLoadingEarlier) return;
+async function showEarlier() {
   isLoadingEarlier = true;
-  const page = await newEarlier(room).catch((error) => ({ records: [], hasMore: true, error }));
+  offerEarlier('Loading…');
+  const { records = [], error } = await room.earlier({ limit: CHAT_PAGE, signal: AbortSignal.timeout(10_000) }).catch((error) => ({ error }));
   isLoadingEarlier = false;
-  if (!hasEarlier) return;
   const box = $('chat-log');
-  const below = box.scrollHeight - box.scrollTop;
-  for (const m of page.records.reverse()) {
+  const below = box.scrollHeight - box.scrollTop, isAtButton = box.scrollTop < $('earlier').offsetHeight;
+  for (const m of records.reverse()) {
     $('chat').prepend(newLine(...contentOf(m)));
     arrived($('chat').firstChild, m.position, m.headers[MID]);
     removeUnsent(m.headers[MID]);
   }
-  if (page.error) noteEarlier(page.error.code === 'aborted' ? 'No node has answered. Try again.' : page.error.message);
-  else if (!page.hasMore) endEarlier(page.limited ? `Earlier messages are out of reach (${page.limited}).` : 'This is the start of the chat.');
-  else if ($('chat').childElementCount + CHAT_PAGE > MAX_LINES) endEarlier(FULL);
-  else noteEarlier(page.records.length ? '' : 'The node is still searching. Try again.');
-  // The lines that the user was reading stay in view, below the last of the new ones.
-  box.scrollTop = box.scrollHeight - below - (page.records.length ? box.clientHeight / 2 : box.scrollHeight);
+  if (error) offerEarlier(error.code === 'aborted' ? 'No node has answered. Try again.' : error.message);
+  else offerEarlier(records.length ? '' : 'The node is still searching. Try again.');
+  // A user who has read on keeps the same lines in view. One who has waited also sees the last new lines, or the note.
+  if (!isAtButton) box.scrollTop = box.scrollHeight - below;
+  else if (records.length) box.scrollTop = box.scrollHeight - below - box.clientHeight / 2;
+}
+
+export function followChat(client, subscription) {
+  room = subscription;
+  room.on('live', () => keepEnd(offerEarlier));
+  room.on('gap', ({ reason }) => {
+    // The messages around a gap would look like neighbours. A search for the last ones that stops has lost none.
+    if (!reason.startsWith('last_')) addArrived('Gap', 'messages may be missing here.', 'gap');
+  });
+  client.on('live', () => isLoadingEarlier || offerEarlier(''));
+  $('earlier').addEventListener('click', () => {
+    if (client.state !== 'live') offerEarlier('Earlier messages need a connection.');
+    else if (!isLoadingEarlier) showEarlier();
+  });
 }
 
 /** @param {string | undefined} mid */
@@ -111,11 +112,15 @@ export const hasArrived = (mid) => [...$('chat').children].some((li) => li.saved
 
 export function showMessage(m) {
   removeUnsent(m.headers[MID]);
-  const li = chatLine(...contentOf(m));
+  addArrived(...contentOf(m), m.position, m.headers[MID]);
+}
+
+function addArrived(from, text, position, mid) {
+  const li = chatLine(from, text);
   // Lines that are still being sent stay last, so that every tab shows the others in Kafka's order.
   const first = $('chat').querySelector('.waiting, .refused');
   if (first) first.before(li);
-  arrived(li, m.position, m.headers[MID]);
+  arrived(li, position, mid);
 }
 
 function arrived(li, position, mid) {
@@ -123,9 +128,9 @@ function arrived(li, position, mid) {
   li.dataset.position = position;
 }
 
-// savedChat returns what restoreChat shows after a reload.
-export const savedChat = () => [...$('chat').children].map((li) => li.saved).filter((line) => line[2]).slice(-50);
+// savedChat returns what restoreChat shows after a reload. It has all lines, because `earlier` continues above.
+export const savedChat = () => [...$('chat').children].map((li) => li.saved).filter((line) => line[2]);
 
 export function restoreChat(lines) {
-  for (const [from, text, position, mid] of lines) arrived(chatLine(from, text), position, mid);
+  for (const line of lines) addArrived(...line);
 }

@@ -1,25 +1,18 @@
 // The chat's form. Its messages wait in the client's store, so they outlast flight mode and a reload.
 import { CHAT, MID, chatLine, hasArrived, keepEnd, removeUnsent, unsent } from './chat.js';
 import { $, element } from './dom.js';
+import { keepField } from './storage.js';
 
 const newMid = () => [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, '0')).join('');
 
-/**
- * keepTyped restores a field after a reload, and returns a function that saves it.
- * @type {(id: string, initial: string) => () => void}
- */
-function keepTyped(id, initial) {
-  const key = `tidewire-demo ${id}`;
-  try {
-    $(id).value = sessionStorage.getItem(key) ?? ($(id).value || initial);
-  } catch {
-    $(id).value ||= initial; // The browser forbids storage.
-    return () => {};
-  }
-  const save = () => sessionStorage.setItem(key, $(id).value);
-  $(id).addEventListener('input', save);
-  save();
-  return save;
+// limitLength refuses a longer text with a message. The attribute maxlength would cut a pasted one without any.
+function limitLength(id, most) {
+  const check = () => {
+    const { length } = [...$(id).value.trim()];
+    $(id).setCustomValidity(length >= 1 && length <= most ? '' : `Write 1 to ${most} characters. This text has ${length}.`);
+  };
+  $(id).addEventListener('input', check);
+  check();
 }
 
 function button(text, act) {
@@ -71,6 +64,12 @@ function stateOf({ isStored }, client) {
   return isStored ? 'queued' : 'not stored yet';
 }
 
+/**
+ * mayLoseMessage returns whether only this page has a message. The field is emptied before the store has its text, and a
+ * browser may forbid the store. On a slow disk, the record can come back from Kafka first.
+ */
+export const mayLoseMessage = (client) => client.pending.some((p) => !p.isStored && !hasArrived(p.mid));
+
 export function showForm(client) {
   let listed = new Set();
   const showUnsent = () => {
@@ -87,15 +86,15 @@ export function showForm(client) {
     for (const p of refused) refuse(client, p);
   };
   for (const event of ['pending', 'refused', 'live', 'connecting']) client.on(event, showUnsent);
-  // The field is emptied before the store has the message, and a browser may forbid the store.
-  addEventListener('beforeunload', (event) => client.pending.some((p) => !p.isStored) && event.preventDefault());
+  addEventListener('beforeunload', (event) => mayLoseMessage(client) && event.preventDefault());
 
-  keepTyped('name', `guest-${newMid().slice(0, 4)}`);
-  const saveDraft = keepTyped('text', '');
+  keepField('name', `guest-${newMid().slice(0, 4)}`);
+  const saveDraft = keepField('text');
+  limitLength('name', 30);
+  limitLength('text', 500);
   $('say').addEventListener('submit', (event) => {
     event.preventDefault();
     const text = $('text').value.trim(), from = $('name').value.trim();
-    if (!text || !from) return;
     send(client, { from, text }, newMid());
     $('text').value = '';
     saveDraft();

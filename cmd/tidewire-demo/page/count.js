@@ -6,6 +6,7 @@ export class Count {
   constructor(every, saved) {
     this.every = every;
     this.missed = 0;
+    this.isUncounted = false; // A gap has not said how many records it has.
     this.repeated = 0;
     this.positions = new Map(saved); // partition -> position of the last record
   }
@@ -30,7 +31,9 @@ export class Count {
 
   // gap counts the records that the client reports as lost, as far as their number is known, and only once.
   gap({ at, lost }) {
-    for (const { from, to } of lost) if (from && to && from[0] === to[0]) this.missed += to[1] - from[1] + 1;
+    const known = lost.filter(({ from, to }) => from && to && from[0] === to[0]);
+    for (const { from, to } of known) this.missed += to[1] - from[1] + 1;
+    this.isUncounted ||= !lost.length || known.length < lost.length;
     this.positions = new Map(at.map((p) => [p[0], p])); // may be earlier positions, if the cluster was created again
   }
 }

@@ -1,6 +1,9 @@
 // Flight mode takes the network away from the client. A pause would not do, because the client ends that when its page
 // is shown again.
 import { $ } from './dom.js';
+import { keepField } from './storage.js';
+
+keepField('flight');
 
 export const isInFlight = () => $('flight').checked;
 

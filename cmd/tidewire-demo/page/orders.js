@@ -1,5 +1,6 @@
 // My orders: one list of the client, for the chosen user and filter. The node filters; the page sorts.
 import { $, element, put } from './dom.js';
+import { keepField } from './storage.js';
 
 const MOST = 200; // anybody who writes to the topic can add orders
 const states = new Set(['new', 'paid', 'packed', 'sent']);
@@ -18,7 +19,7 @@ function line({ subject, value }) {
 function status({ records, isLive, asOf, error }, isConnected) {
   if (error) return error.message;
   if (isLive) return records.size > 0 ? 'live' : 'live: no order matches';
-  return asOf === undefined ? 'waiting for a connection…' : `${isConnected ? 'stale' : 'offline'}, as of ${new Date(asOf).toLocaleTimeString()}`;
+  return asOf === undefined ? 'waiting for a connection…' : `${isConnected ? 'stale' : 'offline'}, as of ${new Date(asOf).toLocaleString()}`;
 }
 
 function show(snapshot, client) {
@@ -37,6 +38,7 @@ export function showOrders(client) {
     list = client.list(subject, { filter });
     stop = list.subscribe(redraw);
   };
+  for (const id of ['user', 'filter', 'sort']) keepField(id);
   $('user').addEventListener('change', follow);
   $('filter').addEventListener('change', follow);
   $('sort').addEventListener('change', redraw);
