@@ -1,4 +1,39 @@
+import { EventEmitter } from 'node:events';
 import { Stream, number } from './lib.mjs';
+
+// recordFrames runs in the page, and writes its frames to sessionStorage. Playwright cannot be the judge of a reload,
+// because it does not report the last frames that a page gets while the next one is loading.
+function recordFrames() {
+  const record = (...entry) => {
+    const n = Number(sessionStorage.getItem('frames'));
+    sessionStorage.setItem(`frame ${n}`, JSON.stringify(entry));
+    sessionStorage.setItem('frames', n + 1);
+  };
+  globalThis.WebSocket = class extends WebSocket {
+    #id = Math.random();
+
+    constructor(...args) {
+      super(...args);
+      this.addEventListener('message', ({ data }) => record(this.#id, 'framereceived', data));
+    }
+
+    send(data) {
+      record(this.#id, 'framesent', data);
+      super.send(data);
+    }
+  };
+}
+
+// recordedStream returns a Stream that has got the frames of recordFrames.
+async function recordedStream(page) {
+  const entries = await page.evaluate(() => Array.from({ length: sessionStorage.frames }, (_, n) => sessionStorage[`frame ${n}`]));
+  const source = new EventEmitter(), stream = new Stream(source), sockets = new Map();
+  for (const [id, event, payload] of entries.map((text) => JSON.parse(text))) {
+    if (!sockets.has(id)) source.emit('websocket', sockets.set(id, new EventEmitter()).get(id));
+    sockets.get(id).emit(event, { payload });
+  }
+  return stream;
+}
 
 // After a reload, the page continues where it was. It misses no record, and shows again what it
 // showed before.
@@ -6,6 +41,7 @@ export async function run(it) {
   const context = await it.browser();
   const page = await it.page(context);
   const stream = new Stream(page);
+  await page.addInitScript(recordFrames);
   await page.goto(it.args.page);
   await stream.more(100);
   await page.getByLabel('Message').fill('before the reload');
@@ -22,6 +58,6 @@ export async function run(it) {
   await it.until('the resume to be reported', page, () => document.getElementById('events').textContent.includes('reloaded, resumed on'));
   await arrived.waitFor();
   it.check((await page.locator('#chat').textContent()).split('before the reload').length === 2, 'the message is there more than once');
-  stream.judge(it, 'over reloads');
+  (await recordedStream(page)).judge(it, 'over reloads');
   for (const what of ['missed', 'repeated']) it.check(await number(page, what) === 0, `the page says that records were ${what}: ${await number(page, what)}`);
 }
