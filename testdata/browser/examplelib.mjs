@@ -10,8 +10,8 @@ const FAULTS = {
 };
 
 /**
- * underFaults calls check with the name of each fault, while a server with that fault has the port of a relay. The relay
- * must be down.
+ * underFaults calls check with the name of each fault, while a server with that fault has the port of a relay. The
+ * relay must be down.
  * @type {(network: {url: string}, check: (fault: string) => Promise<void>) => Promise<void>}
  */
 export async function underFaults(network, check) {

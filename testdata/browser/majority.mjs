@@ -16,7 +16,7 @@ export async function run(it) {
     await it.reaches(node, 'stopped');
   }
   await shows(it, page, { '#majority': /^3 of 3 nodes are down, and new records need two that run\. Start two again/, '#stop-here:enabled': 'Start n1 again' });
-  await shows(it, page, { '#where.bad': '3 of 3 nodes are down', '#groups tr': '' });
+  await shows(it, page, { '#where.bad': '3 nodes down', '#groups tr': '' });
   await page.evaluate((original) => { Math.random = original; }, random);
   await it.shots(page, 'page-all-crashed');
   await page.locator('#stop-here').click();

@@ -60,7 +60,7 @@ async function loseMajority(it, context, first) {
   const tab = await it.page(context, it.args.page);
   await tab.getByRole('button', { name: 'Crash n2' }).click();
   for (const page of [tab, first]) {
-    await page.locator('#majority').getByText('2 of 3 nodes are down').waitFor();
+    await page.getByText('2 of 3 nodes are down').waitFor();
     it.check(await page.locator('#where.bad').count() === 1, 'the header disagrees with the explanation');
   }
   await it.shots(tab, 'page-two-crashed');

@@ -284,15 +284,15 @@ function majorityOf(nodes) {
   const up = nodes.filter((n) => n.state === 'running' || n.state === 'starting').length;
   const needed = Math.max(0, majority - up);
   if (needed) {
-    const headline = `${nodes.length - up} of ${nodes.length} nodes are down`;
-    const down = `${headline}, and new records need ${NUMBERS[majority] ?? majority} that run.`;
+    const headline = `${nodes.length - up} nodes down`; // A longer one would wrap a phone's header.
+    const down = `${nodes.length - up} of ${nodes.length} nodes are down, and new records need ${NUMBERS[majority] ?? majority} that run.`;
     return { needed, headline, advice: `${down} Start ${NUMBERS[needed] ?? needed} again: nothing is lost.` };
   }
   const ready = nodes.filter((n) => n.state === 'running' && n.ready).length;
   // A busy node may miss a request for its status. So too few ready nodes prolong an outage, but begin none.
   const isWaiting = outage ? ready < majority : !here && !ready;
   if (!isWaiting) return { needed, headline: '', advice: '' };
-  return { needed, headline: 'waiting for nodes…', advice: 'Enough nodes are up. Records continue as soon as they are ready.' };
+  return { needed, headline: 'nodes not ready', advice: 'Enough nodes are up. Records continue as soon as they are ready.' };
 }
 
 function showMajority(nodes) {

@@ -65,8 +65,8 @@ function stateOf({ isStored }, client) {
 }
 
 /**
- * mayLoseMessage returns whether only this page has a message. The field is emptied before the store has its text, and a
- * browser may forbid the store. On a slow disk, the record can come back from Kafka first.
+ * mayLoseMessage returns whether only this page has a message. The field is emptied before the store has its text,
+ * and a browser may forbid the store. On a slow disk, the record can come back from Kafka first.
  */
 export const mayLoseMessage = (client) => client.pending.some((p) => !p.isStored && !hasArrived(p.mid));
 

@@ -52,8 +52,8 @@ async function freeDevice(before) {
 }
 
 /**
- * claimDevice returns a storeKey that no other open window has, because clients with one key send each other's messages.
- * A new window takes over the key of a closed one, and so sends what that has left.
+ * claimDevice returns a storeKey that no other open window has, because clients with one key send each other's
+ * messages. A new window takes over the key of a closed one, and so sends what that has left.
  */
 export async function claimDevice() {
   const device = await freeDevice(load('device'));
@@ -61,8 +61,8 @@ export async function claimDevice() {
   return device;
 }
 
-// A storage for one subscription of the client. It stores the subscription's vector together with what the page shows, both
-// up to the same record. So after a reload the page shows the same and continues after that record.
+// A PageStorage stores one subscription's vector together with what the page shows, both up to the same record. So
+// after a reload the page shows the same and continues after that record.
 export class PageStorage {
   // run identifies the demo's process, whose positions mean nothing to the next. state() returns what to store, as a
   // value for JSON.
