@@ -31,8 +31,8 @@ function Orders() {
     <View style={{ flex: 1, gap: 8, paddingHorizontal: 16, paddingVertical: 64 }}>
       {!isLive && <Text>{error?.message ?? 'Not live'}</Text>}
       {waiting.length > 0 && <Text>{`${waiting.length} waiting`}</Text>}
-      {refused.map(({ mid, value }) => (
-        <Button key={mid} title={`Not ordered: ${value.item}`} onPress={() => void client.dismiss(mid)} />
+      {refused.map(({ mid, value, error }) => (
+        <Button key={mid} title={`${value.item}: ${error.message}`} onPress={() => void client.dismiss(mid)} />
       ))}
       <FlatList data={rows} keyExtractor={(row) => row.subject} renderItem={({ item }) => <Text>{item.value.item ?? '?'}</Text>} />
       <Button title="Order tea" onPress={order} />

@@ -11,7 +11,9 @@ Future<void> main(List<String> args) async {
   }
   final [user, backend, node] = args;
   final store = FileStore('store/$user');
-  final live = Tidewire([node], token: () => logIn(Uri.parse(backend), user), store: store, storeKey: user);
+  // A login that hangs on a weak signal fails after this time, so that the client calls it again.
+  Future<String?> token() => logIn(Uri.parse(backend), user).timeout(const Duration(seconds: 10));
+  final live = Tidewire([node], token: token, store: store, storeKey: user);
   final errors = live.errors.listen(stderr.writeln);
   String? shown;
   await for (final orders in live.list('/my-orders/$user/*')) {

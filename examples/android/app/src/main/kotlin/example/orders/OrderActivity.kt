@@ -18,7 +18,7 @@ class OrderActivity : LiveActivity() {
     override suspend fun show() {
         app.orders.collect { orders ->
             val order = orders.records[intent.getStringExtra("subject")]?.valueOrNull<Purchase>()
-            val status = if (orders.isLive) "Live" else "Not live"
+            val status = if (orders.isLive) "Live" else orders.error?.message ?: "Not live"
             text.text = listOfNotNull(status, order?.item, order?.state).joinToString()
         }
     }

@@ -47,10 +47,12 @@ class OrdersActivity : LiveActivity() {
 
     override suspend fun show() = combine(app.orders, app.live.pending, app.live.refused) { orders, pending, refused ->
         status.text = listOfNotNull(
-            if (orders.isLive) "Live" else "Not live",
+            if (orders.isLive) "Live" else orders.error?.message ?: "Not live",
             "${pending.size} waiting".takeIf { pending.isNotEmpty() },
-            "${refused.size} refused (tap to dismiss)".takeIf { refused.isNotEmpty() },
         ).joinToString()
+        for (order in refused) {
+            status.append("\n${order.valueOrNull<Purchase>()?.item}: ${order.message} (tap to dismiss)")
+        }
         rows = orders.records.values.sortedBy { it.timestamp }
         items.clear()
         items.addAll(rows.map { it.valueOrNull<Purchase>()?.item ?: "?" })
