@@ -34,6 +34,7 @@ export async function run(it) {
   await notLoaded(ben);
   await sessionEnded(it, ben, first);
   await logOut(it, anna, first);
+  await outOfDate(it, await it.page(context));
 }
 
 // The queue is in the order of the values, over its pages. Returns the most urgent tickets that nobody has.
@@ -407,6 +408,26 @@ async function logOut(it, anna, ticket) {
   await anna.press('Log out');
   for (const agent of [anna, tab]) await eventually('the page', () => agent.texts('header ~ *'), ['You have logged out.']);
   expect([await anna.hasStored('Written in the other tab.'), await savedItems()], [false, []], 'what stays on the device');
+}
+
+// The header is not green above a stale queue. Without a connection, the button for more says what it waits for.
+async function outOfDate(it, page) {
+  const sockets = [];
+  let isDown = false;
+  await page.routeWebSocket(/./, (socket) => (isDown ? socket.close() : sockets.push(socket) && socket.connectToServer()));
+  await page.goto(`${it.args.page}?as=chloe`);
+  await page.locator('.queue li').nth(29).waitFor();
+  await page.locator('.status.live').waitFor();
+  for (const [op, status] of [['stale', 'out of date'], ['fresh', 'live']]) {
+    await eventually('the header', () => {
+      for (const socket of sockets) socket.send(JSON.stringify({ op, subject: '/queue/billing/*', behind_ms: 60_000 }));
+      return page.locator('.status').textContent();
+    }, status);
+  }
+  isDown = true;
+  await Promise.all(sockets.map((socket) => socket.close()));
+  await page.getByRole('button', { name: 'Show more' }).click();
+  await page.getByRole('button', { name: 'Waiting for a connection…' }).waitFor();
 }
 
 class Agent {
