@@ -62,6 +62,7 @@ type counted struct {
 	Got              []any
 	Moved            []string
 	Missed, Repeated int
+	IsUncounted      bool
 }
 
 // The page continues at another node and misses and repeats no record, even if the server sends one
@@ -164,6 +165,9 @@ func TestPageCounts(t *testing.T) {
 			var out counted
 			if err := json.Unmarshal(text, &out); err != nil || out.Missed != c.missed || out.Repeated != c.repeated {
 				t.Errorf("%v: %s", err, text)
+			}
+			if want := c.name == "a new cluster"; out.IsUncounted != want { // Only this gap does not say its size.
+				t.Errorf("isUncounted must be %v: %s", want, text)
 			}
 		})
 	}
