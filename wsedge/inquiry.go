@@ -91,7 +91,7 @@ type InquiredSubscription struct {
 
 // tracker returns nil for the console, because what an operator tries there says nothing about the apps.
 func (s *session) tracker() *refusals.Tracker {
-	if s.isConsole {
+	if s.IsConsole {
 		return nil
 	}
 	return s.srv.tracker
@@ -121,7 +121,7 @@ func (srv *Server) Inquire(ctx context.Context, q Inquiry) (a InquiryAnswer, err
 		if id := s.identity(); q.User != "" && q.User != s.Name() && (id == nil || id.Subject != q.User) {
 			return
 		}
-		if s.isConsole && q.User != s.Name() { // The live view may have the user's token while her app is offline.
+		if s.IsConsole && q.User != s.Name() { // The live view may have the user's token while her app is offline.
 			return
 		}
 		statuses := s.Statuses(q.Topics, q.Partition)

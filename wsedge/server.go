@@ -186,6 +186,7 @@ type Server struct {
 
 	mu         sync.Mutex
 	sessions   map[*session]bool
+	consoles   int // This many of the sessions are the console's live view.
 	draining   bool
 	notServing string        // why the node serves no clients now, see SetNotServing
 	left       chan struct{} // closed when the server drains and the last session has ended
@@ -260,10 +261,11 @@ func (srv *Server) Outdated(topic string, keys [][]byte) { srv.delivery.Outdated
 // Stats are a server's numbers at one moment.
 type Stats struct {
 	delivery.Stats
-	Connections int64
-	NotServing  string // why clients are sent to other nodes; empty: they are not
-	Acked       int64  // publishes that Kafka has acknowledged
-	NotAcked    int64  // publishes that were refused or failed
+	Connections    int64
+	AppConnections int64  // AppConnections leaves out the console's live view.
+	NotServing     string // why clients are sent to other nodes; empty: they are not
+	Acked          int64  // publishes that Kafka has acknowledged
+	NotAcked       int64  // publishes that were refused or failed
 	// AgeMillis is the sum of the ages of AgeSamples records at their delivery.
 	AgeMillis, AgeSamples int64
 }
@@ -275,6 +277,7 @@ func (srv *Server) Stats() Stats {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	st.Connections, st.NotServing = int64(len(srv.sessions)), srv.notServing
+	st.AppConnections = st.Connections - int64(srv.consoles)
 	return st
 }
 
@@ -286,6 +289,9 @@ func (srv *Server) register(s *session) bool {
 		return false
 	}
 	srv.sessions[s] = true
+	if s.IsConsole {
+		srv.consoles++
+	}
 	srv.schedule.add(s, mono.Milliseconds())
 	return true
 }
@@ -293,6 +299,9 @@ func (srv *Server) register(s *session) bool {
 func (srv *Server) unregister(s *session) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
+	if s.IsConsole && srv.sessions[s] {
+		srv.consoles--
+	}
 	delete(srv.sessions, s)
 	srv.schedule.remove(s)
 	srv.signalLeft()

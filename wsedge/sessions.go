@@ -145,7 +145,7 @@ func (s *session) info(subscriptions int) SessionInfo {
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Subject, b.Subject))
 	}}
 	remote := s.Conn.RemoteAddr()
-	info := SessionInfo{ID: s.Name(), Remote: remote.String(), Since: s.began, Stream: s.Stream, IsConsole: s.isConsole}
+	info := SessionInfo{ID: s.Name(), Remote: remote.String(), Since: s.began, Stream: s.Stream, IsConsole: s.IsConsole}
 	if s.addr.IsValid() && s.addr != limits.AddressOf(remote) {
 		info.Remote = s.addr.String() // the connection comes from a proxy
 	}

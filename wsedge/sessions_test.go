@@ -231,6 +231,10 @@ func TestServeConsole(t *testing.T) {
 	if p := sessions(e, wsedge.SessionQuery{Limit: 5}); len(p.Sessions) != 1 || p.Connections != 1 || !p.Sessions[0].IsConsole {
 		t.Errorf("%+v", p)
 	}
+	edgetest.Until(t, "the delivery to be counted", func() bool { return e.Server.Stats().Delivered == 1 })
+	if st := e.Server.Stats(); st.Subscriptions != 1 || st.AppConnections != 0 || st.Apps != (delivery.Usage{}) {
+		t.Errorf("the console must count as a client, but not as an app: %+v", st)
+	}
 	drained := make(chan error, 1)
 	go func() { drained <- e.Server.Drain(t.Context()) }()
 	if code, last := c.Closes(); code != websocket.StatusGoingAway || last.Op != "bye" {

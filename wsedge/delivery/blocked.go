@@ -12,8 +12,9 @@ import (
 
 // A blockedSet has subscribers that wait for their clients. Its lock is taken after a subscriber's.
 type blockedSet struct {
-	mu  sync.Mutex
-	all map[*Subscriber]bool
+	mu   sync.Mutex
+	all  map[*Subscriber]bool
+	size splitCounter
 }
 
 func (b *blockedSet) add(s *Subscriber) {
@@ -22,13 +23,19 @@ func (b *blockedSet) add(s *Subscriber) {
 	if b.all == nil {
 		b.all = make(map[*Subscriber]bool)
 	}
-	b.all[s] = true
+	if !b.all[s] {
+		b.all[s] = true
+		b.size.add(s, 1)
+	}
 }
 
 func (b *blockedSet) remove(s *Subscriber) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.all, s)
+	if b.all[s] {
+		delete(b.all, s)
+		b.size.add(s, -1)
+	}
 }
 
 func (b *blockedSet) count() int64 {

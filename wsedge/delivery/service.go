@@ -35,7 +35,7 @@ type Service struct {
 	nextShard     atomic.Uint64              // assigns subscribers to shards in turn
 	replayQuota   limiter.Quota[rights.User] // see replay_quota.go
 	replaying     atomic.Int64               // cursors that get records from Kafka, or wait for them
-	subscriptions atomic.Int64
+	subscriptions splitCounter
 	slowCloses    atomic.Int64
 	staleLists    atomic.Int64
 	blocked       blockedSet // see Subscriber.Blocked
@@ -124,13 +124,12 @@ func (svc *Service) TopicsChanged() {
 
 // Stats are a Service's numbers at one moment.
 type Stats struct {
-	Subscriptions int64
-	Delivered     int64 // messages
-	Bytes         int64 // of messages, including frame headers
-	SlowCloses    int64 // clients disconnected because they were too slow
-	Blocked       int64 // connections whose client takes no data
-	Replays       int64 // fetches from Kafka for replays
-	Waiting       int64 // cursors that wait for Kafka or for their clients
+	Usage
+	Apps Usage // Apps leaves out the console's live view.
+
+	SlowCloses int64 // clients disconnected because they were too slow
+	Replays    int64 // fetches from Kafka for replays
+	Waiting    int64 // cursors that wait for Kafka or for their clients
 	// Replays have read so many bytes from Kafka: by scanning, and where the index of keys led them.
 	Scanned, Indexed int64
 	Throttled        int64 // connections whose records wait for pongs
@@ -139,13 +138,15 @@ type Stats struct {
 
 // Stats returns the current numbers. Any goroutine may call it.
 func (svc *Service) Stats() Stats {
-	st := Stats{Subscriptions: svc.subscriptions.Load(), SlowCloses: svc.slowCloses.Load(), Blocked: svc.blocked.count(), Replays: int64(svc.past.Fetches())}
+	st := Stats{SlowCloses: svc.slowCloses.Load(), Replays: int64(svc.past.Fetches())}
+	svc.subscriptions.addTo(&st.Subscriptions, &st.Apps.Subscriptions)
+	svc.blocked.size.addTo(&st.Blocked, &st.Apps.Blocked)
 	st.Scanned, st.Indexed = svc.past.ReplayedBytes()
 	st.Throttled, st.StaleLists = svc.throttled.count(), svc.staleLists.Load()
 	st.Waiting = max(0, svc.replaying.Load()-st.Replays)
 	for _, sh := range svc.shards {
-		st.Delivered += sh.delivered.Load()
-		st.Bytes += sh.bytes.Load()
+		sh.delivered.addTo(&st.Delivered, &st.Apps.Delivered)
+		sh.bytes.addTo(&st.Bytes, &st.Apps.Bytes)
 	}
 	return st
 }

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"sync"
-	"sync/atomic"
 )
 
 // A shard is a worker that writes to the sockets of its subscribers, one after the other, and never
@@ -21,8 +20,8 @@ type shard struct {
 	// Owned by run.
 	flusher flusher
 
-	delivered atomic.Int64 // messages
-	bytes     atomic.Int64
+	delivered splitCounter // messages
+	bytes     splitCounter
 }
 
 func newShard(svc *Service, index int) *shard {

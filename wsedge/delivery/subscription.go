@@ -175,7 +175,7 @@ func (sub *Subscription) release() {
 	if sub.staleAsOf != 0 {
 		s.svc.staleLists.Add(-1)
 	}
-	s.svc.subscriptions.Add(-1)
+	s.svc.subscriptions.add(s, -1)
 	_ = s.owner.Subscribes(-1)
 }
 

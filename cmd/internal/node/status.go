@@ -34,11 +34,13 @@ func (n *Node) Status() bridge.NodeStatus {
 		}
 	}
 	edge, store := n.edge.Stats(), n.store.Stats()
-	s.Connections, s.Subscriptions, s.Blocked, s.Away = edge.Connections, edge.Subscriptions, edge.Blocked, edge.NotServing
+	// The status leaves out the console's live view, so that an operator who looks does not change the diagnosis.
+	s.Connections, s.Subscriptions, s.Blocked = edge.AppConnections, edge.Apps.Subscriptions, edge.Apps.Blocked
+	s.Away = edge.NotServing
 	s.Waiting = n.edge.Waiting()
 	s.Counters = &bridge.Counters{
 		Records: n.metrics.records.Load(), RecordBytes: n.metrics.recordBytes.Load(),
-		Delivered: edge.Delivered, DeliveredBytes: edge.Bytes, Publishes: edge.Acked, NotPublished: edge.NotAcked,
+		Delivered: edge.Apps.Delivered, DeliveredBytes: edge.Apps.Bytes, Publishes: edge.Acked, NotPublished: edge.NotAcked,
 		SlowCloses: edge.SlowCloses,
 
 		RecordAgeMillis: n.metrics.ageMillis.Load(), RecordAgeSamples: n.metrics.ageSamples.Load(),
@@ -59,8 +61,9 @@ func (n *Node) Status() bridge.NodeStatus {
 		_, stuck := n.stuck()
 		s.State = n.bridge.StateTopics()
 		s.Cache.Indexes = n.bridge.IndexMemory()
+		absent := n.topics.Absent() // An absent topic becomes a missing one, so the other order could miss it.
 		s.NotServed = slices.Concat(n.topics.Missing(), stuck)
-		s.Warnings = slices.Concat(n.topics.Absent(), n.warnings.OfKafka(), n.quota.Warnings(), n.warnings.OfTopics(), n.refusals.Warnings(), n.userless.Warnings())
+		s.Warnings = slices.Concat(absent, n.warnings.OfKafka(), n.quota.Warnings(), n.warnings.OfTopics(), n.refusals.Warnings(), n.userless.Warnings())
 		s.Differs = n.survey.Result().Differs
 		s.Unlisted = n.bridge.Unlisted()
 	}
