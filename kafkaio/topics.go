@@ -169,6 +169,8 @@ func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.Clust
 
 	t.mu.Lock()
 	summary := t.classifier.update(m, revealed, req)
+	m.Topics = t.classifier.withAbsent(m.Topics)
+	lost, found := t.updateMissing(m, summary.hasDeletion) // One lock covers the step from absent to missing.
 	t.client.Learn(t.classifier.brokers, conn.Addr())
 	t.client.LearnClusterID(m.ClusterID)
 	changed := slices.Clone(t.changed)
@@ -176,8 +178,7 @@ func (t *Topics) handleAnswer(ctx context.Context, conn *wire.Conn, m wire.Clust
 	for _, fn := range changed {
 		fn()
 	}
-	m.Topics = t.classifier.withAbsent(m.Topics)
-	t.reportMissing(m)
+	t.logMissing(lost, found)
 	return summary, nil
 }
 

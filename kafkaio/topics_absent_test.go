@@ -113,6 +113,27 @@ func TestDeletionIsNoticedAfterAWhile(t *testing.T) {
 	})
 }
 
+// The console says that data flows whenever a deleted topic is neither absent nor missing.
+func TestDeletedTopicIsReportedThroughout(t *testing.T) {
+	for _, entry := range []string{"a", "/a.*/"} {
+		simnet.Bubble(t, func(t *testing.T) {
+			k := kafkatest.Fake(t, kfake.SeedTopics(1, "a"))
+			r := newRig(t, k.Brokers(), entry)
+			refresh(t, r.topics)
+			must(t, k.DeleteTopic("a"))
+			for len(r.topics.Absent()) == 0 {
+				refresh(t, r.topics)
+			}
+			for len(r.topics.Absent()) > 0 {
+				refresh(t, r.topics)
+			}
+			if len(r.topics.Missing()) != 1 {
+				t.Errorf("%s: the topic is no longer absent, and missing are %v", entry, r.topics.Missing())
+			}
+		})
+	}
+}
+
 // Subscriptions cannot continue with fewer partitions, so the listener must see the deletion.
 func TestSmallerTopicEndsAnAbsence(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {

@@ -118,6 +118,9 @@ func (c *topicClassifier) update(m wire.ClusterMeta, revealed map[string]int64, 
 		if !seen[name] && c.extendAbsence(name, req) {
 			summary.contradictsEarlier = true
 		}
+		if _, isKept := c.topics[name]; !isKept {
+			summary.hasDeletion = true
+		}
 	}
 	c.rememberAnswer(m, req.asked)
 	return summary

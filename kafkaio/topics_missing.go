@@ -114,7 +114,7 @@ func (s selector) missingReason(entry string, topics map[string]wire.TopicAnswer
 
 // classifyMissing compares an answer with the configuration. It returns the entries that have no topic
 // now, and those that were reported before and have one again. It changes none of its arguments.
-func classifyMissing(cfg TopicsConfig, before map[string]missing, m wire.ClusterMeta) (now map[string]missing, found []string) {
+func classifyMissing(cfg TopicsConfig, before map[string]missing, m wire.ClusterMeta, hasDeletion bool) (now map[string]missing, found []string) {
 	topics := make(map[string]wire.TopicAnswer, len(m.Topics))
 	for _, a := range m.Topics {
 		topics[a.Name] = a
@@ -137,7 +137,12 @@ func classifyMissing(cfg TopicsConfig, before map[string]missing, m wire.Cluster
 			if topics[entry].Code == wire.TopicHidden {
 				kind = port.ProblemHidden
 			}
-			now[entry] = missing{NotServed: bridge.NotServed{Topic: entry, Kind: kind, Message: why}, answers: 1}
+			answers := 1
+			// Earlier answers have confirmed these cases. To wait for another one would report no problem meanwhile.
+			if hasDeletion || old.answers >= maxMisses {
+				answers = maxMisses
+			}
+			now[entry] = missing{NotServed: bridge.NotServed{Topic: entry, Kind: kind, Message: why}, answers: answers}
 		}
 	}
 	for entry, old := range before {
@@ -151,26 +156,29 @@ func classifyMissing(cfg TopicsConfig, before map[string]missing, m wire.Cluster
 	return now, found
 }
 
-// reportMissing logs what an answer changes about the missing topics, and updates the result of Missing.
-func (t *Topics) reportMissing(m wire.ClusterMeta) {
-	now, found := classifyMissing(t.cfg, t.missing, m)
-	t.missing = now
+// updateMissing updates the result of Missing, and returns what an answer changes about it. mu is held.
+func (t *Topics) updateMissing(m wire.ClusterMeta, hasDeletion bool) (lost []bridge.NotServed, found []string) {
+	t.missing, found = classifyMissing(t.cfg, t.missing, m, hasDeletion)
+	t.absent = nil
+	for _, entry := range slices.Sorted(maps.Keys(t.missing)) {
+		x := t.missing[entry]
+		if x.answers == maxMisses {
+			lost = append(lost, x.NotServed)
+		}
+		if x.answers >= maxMisses {
+			t.absent = append(t.absent, x.NotServed)
+		}
+	}
+	return lost, found
+}
+
+func (t *Topics) logMissing(lost []bridge.NotServed, found []string) {
 	for _, entry := range found {
 		t.log.Info().Str("topic", entry).Msg("the topic exists now")
 	}
-	var list []bridge.NotServed
-	for _, entry := range slices.Sorted(maps.Keys(now)) {
-		x := now[entry]
-		if x.answers == maxMisses {
-			t.log.Warn().Str("topic", entry).Msg(x.Message)
-		}
-		if x.answers >= maxMisses {
-			list = append(list, x.NotServed)
-		}
+	for _, x := range lost {
+		t.log.Warn().Str("topic", x.Topic).Msg(x.Message)
 	}
-	t.mu.Lock()
-	t.absent = list
-	t.mu.Unlock()
 }
 
 // Missing returns the configured topics that Kafka does not have or does not show, sorted, with

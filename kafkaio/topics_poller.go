@@ -55,6 +55,8 @@ type metadataHandler func(ctx context.Context, conn *wire.Conn, m wire.ClusterMe
 type answerSummary struct {
 	brokers, partitions int
 	contradictsEarlier  bool // the answer contradicts earlier ones
+	// hasDeletion means that a known topic counts as deleted from this answer on.
+	hasDeletion bool
 }
 
 const (

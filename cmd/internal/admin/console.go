@@ -39,7 +39,11 @@ func (a *API) consoleTopics(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the node is starting", http.StatusServiceUnavailable)
 		return
 	}
-	c := console.Catalogue{Config: a.Config, Bridge: a.Bridge, Cache: a.Cache, ClientAddr: a.ClientAddr, Missing: a.Topics.Missing()}
+	c := console.Catalogue{Config: a.Config, Bridge: a.Bridge, Cache: a.Cache, ClientAddr: a.ClientAddr}
+	for _, absent := range a.Topics.Absent() {
+		c.Missing = append(c.Missing, bridge.NotServed{Topic: absent.Topic, Message: absent.Message})
+	}
+	c.Missing = append(c.Missing, a.Topics.Missing()...)
 	w.Header().Set("Cache-Control", "no-store")
 	writeJSON(w, c.List(r.Context(), r.URL.Query().Get("topic")))
 }

@@ -235,3 +235,17 @@ func TestNodesThatBeganToRefuseAtDifferentTimesShareAProblem(t *testing.T) {
 		t.Errorf("want one problem of 360 seconds, got %+v", problems)
 	}
 }
+
+// The key decides whether the console continues a problem's duration.
+func TestDeletedTopicIsOneProblemOnAllNodes(t *testing.T) {
+	f := healthy()
+	f.warn(port.ProblemAbsent, "a", "absent")
+	first := Diagnose(f.Cluster, f.topics).Problems
+	for i := range f.Nodes {
+		n := &f.Nodes[i]
+		n.Warnings, n.NotServed = nil, []port.NotServed{{Kind: port.ProblemMissing, Topic: "a", Message: "no topic"}}
+		if problems := Diagnose(f.Cluster, f.topics).Problems; len(problems) != 1 || problems[0].Key != first[0].Key {
+			t.Errorf("with the topic missing on %d nodes, %+v follows %+v", i+1, problems, first)
+		}
+	}
+}

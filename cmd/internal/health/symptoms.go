@@ -92,7 +92,7 @@ func (d *diagnosis) groupSymptoms() {
 			cause = d.symptoms[deeper]
 		}
 		p := describe(cause)
-		p.Key, p.Cause = fmt.Sprintf("%s %s %s", cause.Kind, cause.Topic, cmp.Or(cause.Key, cause.Message)), cause.Message
+		p.Key, p.Cause = cause.problemKey(), cause.Message
 		d.add(p, cause.explains)
 		if cause.is(port.ProblemAbsent, port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted, port.ProblemUnread, notServed, notReady) {
 			d.explainsUnread = true
@@ -100,12 +100,22 @@ func (d *diagnosis) groupSymptoms() {
 	}
 }
 
+// lacksTopic is true for both phases of a deletion, which the nodes enter at different times.
+func (s symptom) lacksTopic() bool { return s.is(port.ProblemAbsent, port.ProblemMissing) }
+
+func (s symptom) problemKey() string {
+	if s.lacksTopic() {
+		return "no topic " + s.Topic
+	}
+	return fmt.Sprintf("%s %s %s", s.Kind, s.Topic, cmp.Or(s.Key, s.Message))
+}
+
 // explains reports whether another symptom has the same cause as s, or follows from it.
 func (s symptom) explains(other symptom) bool {
-	if other.Identity() == s.Identity() {
+	sameTopic := other.Topic == s.Topic
+	if other.Identity() == s.Identity() || sameTopic && s.lacksTopic() && other.lacksTopic() {
 		return true
 	}
-	sameTopic := other.Topic == s.Topic
 	deniesClients := sameTopic && other.is(port.ProblemPermissions)
 	isNotRead := sameTopic && other.is(port.ProblemBroker, port.ProblemUnreadable, port.ProblemUnread)
 	switch s.Kind {
