@@ -76,6 +76,9 @@ func runExplain(ctx context.Context, args []string, e env) error {
 		for _, err := range failed {
 			fmt.Fprintln(e.err, "tidectl: not asked:", err)
 		}
+		if len(failed) > 0 && len(merged.Nodes) > 0 {
+			merged.NoteUnchecked("%d of the admin addresses told no sessions", len(failed))
+		}
 	}
 	if *output == "json" {
 		enc := json.NewEncoder(e.out)

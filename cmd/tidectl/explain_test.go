@@ -207,6 +207,9 @@ func TestExplainNamesANodeThatLacksTheRecord(t *testing.T) {
 	if r.wait(t, exitOK); !strings.Contains(r.err.String(), "not asked: "+edge+": The search has ended.") {
 		t.Errorf("it printed %q and %q", r.out.String(), r.err.String())
 	}
+	if want := "This answer is incomplete: 1 of the admin addresses told no sessions. No session.\n"; r.out.String() != want {
+		t.Errorf("it printed %q, want %q", r.out.String(), want)
+	}
 }
 
 // A key has records in both partitions of a table whose only state is a mapping's. explain took the first

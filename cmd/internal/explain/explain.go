@@ -186,9 +186,7 @@ func (e *explanation) notFound(s *search) {
 	case s.stopped == nil && !s.byKey:
 		e.Conclude(report.NotFound, "No record that Kafka has in %s gets this subject, but it may get another or none: %s.", s.topic, subjectsOf(s.mapping))
 	case (s.stopped == nil || s.inState) && s.other != nil && s.key != nil && e.Config.DecodesKeys(s.topic):
-		other := subject.Subject{Kind: subject.OneKey, Topic: s.topic, Key: s.other}
-		e.Conclude(report.NotFound, "%s. Write a key as subjects have it, such as %.200s, and not as Kafka has it.",
-			s.lackOfDecodedKey(), other)
+		e.Conclude(report.NotFound, "%s.%s", s.lackOfDecodedKey(), s.likelyReason())
 	case s.stopped == nil:
 		e.Conclude(report.NotFound, "Kafka has no record %s in %s: it was never written or committed, or Kafka has removed it.", what, s.topic)
 	case s.inState:
@@ -210,6 +208,20 @@ func (s *search) lackOfDecodedKey() string {
 	return lack
 }
 
+// likelyReason follows lackOfDecodedKey. It advises another spelling only for a key that looks as in Kafka, which has
+// JSON, a struct or a schema's id where decoded keys have none.
+func (s *search) likelyReason() string {
+	looksRaw := func(key []byte) bool { return bytes.ContainsAny(key, `{"`) || isEncoded(key) }
+	switch {
+	case looksRaw(s.key) && !looksRaw(s.other):
+		other := subject.Subject{Kind: subject.OneKey, Topic: s.topic, Key: s.other}
+		return fmt.Sprintf(" Write a key as subjects have it, such as %.200s, and not as Kafka has it.", other)
+	case s.undecoded > 0:
+		return ""
+	}
+	return " It was never written, or it was removed."
+}
+
 // describe notes where the record is and what it has, and concludes what holds for all clients.
 func (e *explanation) describe(s *search) {
 	r, tp := e.record, s.tp(e.partition)
@@ -225,6 +237,8 @@ func (e *explanation) describe(s *search) {
 	}
 	if s.isUnanswered {
 		e.concludeUnanswered(s.topic)
+	} else if s.stopped != nil {
+		e.NoteUnchecked("Kafka may have a newer record")
 	}
 	switch {
 	case r.Value == nil:

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/cmd/internal/explain/report"
+	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -73,17 +75,64 @@ func TestKeysThatAreNotDecoded(t *testing.T) {
 
 // The sentence denied a record that Kafka may have under a key that was not decoded, or in the part that was not read.
 func TestADecodedKeyIsDeniedOnlyWhereItWasSought(t *testing.T) {
-	const form = " Write a key as subjects have it, such as /orders/18, and not as Kafka has it."
+	const never = " It was never written, or it was removed."
 	for want, s := range map[string]*search{
-		`No record of orders has the decoded key "17".`:                                                       {},
-		`The state of orders has no row with the decoded key "17".`:                                           {inState: true, stopped: context.DeadlineExceeded},
+		`No record of orders has the decoded key "17".` + never:                                               {},
+		`The state of orders has no row with the decoded key "17".` + never:                                   {inState: true, stopped: context.DeadlineExceeded},
 		`No record of orders has the decoded key "17", unless it is one of the 1 whose keys are not decoded.`: {undecoded: 1},
 	} {
 		e := explaining(t, "/orders/17", nil)
 		e.Config.SchemaKeys = map[string]bool{"orders": true}
 		s.Node, s.topic, s.key, s.byKey, s.other, s.read = e.Node, "orders", e.asked.Key, true, []byte("18"), 2
-		if e.notFound(s); e.Sentence != want+form {
-			t.Errorf("got %s\nwant %s", e.Sentence, want+form)
+		if e.notFound(s); e.Sentence != want {
+			t.Errorf("got %s\nwant %s", e.Sentence, want)
+		}
+	}
+}
+
+func TestOnlyAKeyInKafkasFormGetsAdviceOnItsSpelling(t *testing.T) {
+	const form = " Write a key as subjects have it, such as /orders/18, and not as Kafka has it."
+	for key, want := range map[string]bool{`{"id":17}`: true, `"17"`: true, "Struct{id=17}": true, "17": false, "a/17": false} {
+		s := &search{topic: "orders", key: []byte(key), other: []byte("18")}
+		if got := s.likelyReason(); (got == form) != want {
+			t.Errorf("%s:%s", key, got)
+		}
+	}
+}
+
+func TestTheSentenceHasTheWorstFindingAndWhatWasNotChecked(t *testing.T) {
+	type session = wsedge.InquiredSession
+	type subs = []wsedge.InquiredSubscription
+	all := wsedge.InquiredSubscription{Subject: "/orders/*", Covers: "/orders/17", State: true}
+	refusal := func(subject string) *wsedge.Refusal {
+		return &wsedge.Refusal{Subject: subject, Code: "forbidden", Message: "no"}
+	}
+	served := session{ID: "a", User: "anna", MayRead: true, Subscriptions: subs{all}}
+	for _, c := range []struct {
+		name      string
+		other     session // Anna has this session besides the one that is served.
+		unlisted  int
+		want      report.Cause
+		beginning string
+	}{
+		{"served", session{MayRead: true, Subscriptions: subs{all}}, 0, report.Sent, "Nothing holds"},
+		{"without permission", session{Refused: refusal("/orders/*")}, 0, report.Refused, "The subscription of anna (session b) to /orders/* was refused with forbidden. The token"},
+		{"refused beside another subscription", session{MayRead: true, Refused: refusal("/orders/*"), Subscriptions: subs{{Subject: "/orders/5"}}}, 0, report.Refused, "The subscription"},
+		{"refused, but served otherwise", session{MayRead: true, Refused: refusal("/orders/17"), Subscriptions: subs{all}}, 0, report.Sent, "Nothing holds"},
+		{"refused another record", session{MayRead: true, Refused: refusal("/orders/5")}, 0, report.NotSubscribed, "The subscription"},
+		{"has not asked", session{}, 0, report.Forbidden, "The token of anna (session b)"},
+		{"not subscribed", session{MayRead: true}, 0, report.NotSubscribed, "The app of anna (session b)"},
+		{"more sessions", served, 3, report.Sent, "This answer is incomplete: only 2 of the 5 sessions on n1 were checked. Nothing holds"},
+	} {
+		e, room := explaining(t, "/orders/17", &bridge.Record{Key: []byte("17"), Value: []byte("{}")}), maxFrames
+		e.show("orders", [][]byte{e.record.Key}, "", &room)
+		c.other.ID, c.other.User = "b", "anna"
+		answer := wsedge.InquiryAnswer{Sessions: []session{served, c.other}, All: 2 + c.unlisted}
+		e.judgeAnswers([]bridge.NodeID{"n1"}, []wsedge.InquiryAnswer{answer}, []error{nil})
+		merged := report.Report{Cause: report.NoSession, Sentence: "No session."}
+		merged.Merge(&e.Report)
+		if e.Cause != c.want || !strings.HasPrefix(e.Sentence, c.beginning) || merged.Sentence != e.Sentence {
+			t.Errorf("%s: %s, want %s: %s\nmerged: %s", c.name, e.Cause, c.want, e.Sentence, merged.Sentence)
 		}
 	}
 }

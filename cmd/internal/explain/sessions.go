@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/explain/report"
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/wsedge"
+	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
 // askTime limits the request to each node.
@@ -57,22 +59,41 @@ func (e *explanation) askSessions(ctx context.Context, skip []string) {
 		wg.Go(func() { texts[i], errs[i] = e.Ask(ctx, id, inquiry) })
 	}
 	wg.Wait()
+	answers := make([]wsedge.InquiryAnswer, len(nodes))
+	for i := range nodes {
+		if errs[i] == nil {
+			errs[i] = json.Unmarshal(texts[i], &answers[i])
+		}
+	}
+	e.judgeAnswers(nodes, answers, errs)
+}
+
+// judgeAnswers concludes from the answer or the error of each node.
+func (e *explanation) judgeAnswers(nodes []bridge.NodeID, answers []wsedge.InquiryAnswer, errs []error) {
+	isOneSession := false // If the question names a session that is found, the other nodes cannot have it.
+	for _, a := range answers {
+		e.Found += a.All
+		isOneSession = isOneSession || len(a.Sessions) == 1 && a.Sessions[0].ID == e.user
+	}
+	hasSilentNode := !isOneSession && errors.Join(errs...) != nil
 	var answered []string
 	for i, id := range nodes {
-		var a wsedge.InquiryAnswer
-		if e.Nodes = append(e.Nodes, string(id)); errs[i] == nil {
-			errs[i] = json.Unmarshal(texts[i], &a)
-		}
+		e.Nodes = append(e.Nodes, string(id))
 		if errs[i] != nil {
 			e.Sessions = append(e.Sessions, report.Factf("node", "%s did not tell its sessions: it is unreachable (%v)", id, errs[i]))
+			if hasSilentNode {
+				e.NoteUnchecked("%s did not tell its sessions", id)
+			}
 			continue
 		}
-		answered, e.Found = append(answered, string(id)), e.Found+a.All
+		a := &answers[i]
+		answered = append(answered, string(id))
 		for k := range a.Sessions {
-			e.judge(id, &a.Sessions[k])
+			e.judge(id, &a.Sessions[k], e.Found > 1 || hasSilentNode)
 		}
 		if more := a.All - len(a.Sessions); more > 0 {
 			e.Sessions = append(e.Sessions, report.Factf("node", "%s has %d more such sessions: name one by its user or id", id, more))
+			e.NoteUnchecked("only %d of the %d sessions on %s were checked", len(a.Sessions), a.All, id)
 		}
 	}
 	asked := cmp.Or(strings.Join(answered, ", "), "no node")
@@ -97,10 +118,16 @@ func (e *explanation) withoutSessions() {
 	if t := e.topic(e.asked.String()); t != nil && len(t.subjects) > 0 && !slices.Contains(t.subjects, e.asked.String()) {
 		e.Conclude(report.Elsewhere, "The record's subject is %s, not %s.", strings.Join(t.subjects, " and "), e.asked)
 	}
-	if e.user == "" {
+	const noSession = "The record is there, but %s has no session on the nodes that answered"
+	switch {
+	case e.user == "":
 		e.Conclude(report.NoSession, "The record is there, but nobody subscribes to %s on the nodes that answered.", strings.Join(subjects, " or "))
-	} else {
-		e.Conclude(report.NoSession, "The record is there, but %s has no session on the nodes that answered: the app is not connected, or its token was refused or names another user.", e.user)
+	case len(e.Unchecked) > 0:
+		e.Conclude(report.NoSession, noSession+".", e.user)
+	case e.Config.EdgeSecret.IsSet():
+		e.Conclude(report.NoSession, noSession+": the app is on an edge node that was not asked, or is not connected, or its token was refused or names another user.", e.user)
+	default:
+		e.Conclude(report.NoSession, noSession+": the app is not connected, or its token was refused or names another user.", e.user)
 	}
 }
 
@@ -113,12 +140,15 @@ func (e *explanation) topic(subject string) *shown {
 	return nil
 }
 
-// judge notes a session, and concludes from it.
-func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession) {
+// judge notes a session, and concludes from it. Sentences name one of several sessions, because others may differ.
+func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession, isOneOfSeveral bool) {
 	note := func(about, format string, args ...any) {
 		e.Sessions = append(e.Sessions, report.Factf(about, format, args...))
 	}
-	who, rights := cmp.Or(s.User, "session "+s.ID), cmp.Or(strings.Join(s.Rights, " "), "nothing in these topics")
+	who, rights := cmp.Or(s.User, "session "+s.ID), rightsOf(s)
+	if isOneOfSeveral && s.User != "" {
+		who += " (session " + s.ID + ")"
+	}
 	note("session", "%s on %s, from %s, %s", s.ID, node, s.Remote, cmp.Or(s.User, "without a user"))
 	if s.Dropped != "" {
 		rights += "; " + s.Dropped
@@ -132,35 +162,80 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession) {
 	for i := range s.Subscriptions {
 		note("reads", "%s", standing(&s.Subscriptions[i]))
 	}
-	// One subscription that brings the record is enough for a session.
-	var own report.Report
-	for i := range s.Subscriptions {
-		var one report.Report
-		if e.judgeSubscription(&one, who, s, &s.Subscriptions[i]); one.Cause == report.Sent || own.Cause != report.Sent && one.Cause.Outranks(own.Cause) {
-			own = one
-		}
-	}
-	switch r := s.Refused; {
-	case own.Cause != "":
-	case !s.MayRead && len(s.Rules) > 0:
-		concludeFromRules(&own, who, s.Rules)
-	case !s.MayRead:
-		// The rights may be to a mapping that has no subject for the record.
-		for _, right := range s.Rights {
-			if t := e.topic(right); t != nil && t.cause != "" {
-				own.Conclude(t.cause, "%s", t.why)
-			}
-		}
-		own.Conclude(report.Forbidden, "The token of %s has no permission for any subject of the record: %s.", who, cmp.Or(s.Dropped, "it may read "+rights))
-	case r != nil && e.topic(r.Subject) != nil:
-		own.Conclude(report.Refused, "The subscription of %s to %s was refused with %s: %s.", who, r.Subject, r.Code, r.Message)
-	default:
-		own.Conclude(report.NotSubscribed, "The app of %s is connected and may read the record, but subscribes to none of its subjects.", who)
-	}
+	own := e.judgeSession(who, s)
 	if r := s.Refused; r != nil {
 		note("refused", "%s, with %s: %s", r.Subject, r.Code, r.Message)
 	}
+	if isOneOfSeveral {
+		note("finding", "%s", own.Sentence)
+	}
 	e.Conclude(own.Cause, "%s", own.Sentence)
+}
+
+// judgeSession returns a report that has only the cause and the sentence for one session.
+func (e *explanation) judgeSession(who string, s *wsedge.InquiredSession) (own report.Report) {
+	isCovered := false
+	for i := range s.Subscriptions {
+		var one report.Report
+		// One subscription that brings the record is enough for a session.
+		if e.judgeSubscription(&one, who, s, &s.Subscriptions[i]); one.Cause == report.Sent {
+			return one
+		}
+		if one.Cause.Outranks(own.Cause) {
+			own = one
+		}
+		isCovered = isCovered || s.Subscriptions[i].Covers != ""
+	}
+	r := s.Refused
+	refusal := func(c report.Cause, why string) {
+		own.Conclude(c, "The subscription of %s to %s was refused with %s. %s", who, r.Subject, r.Code, why)
+	}
+	switch {
+	case r != nil && !isCovered && e.asksForRecord(r.Subject):
+		if s.MayRead {
+			refusal(report.Refused, "The node answered: "+r.Message+".")
+		} else {
+			refusal(report.Refused, e.judgeRights(who, s).Sentence)
+		}
+	case own.Cause != "":
+	case !s.MayRead:
+		return e.judgeRights(who, s)
+	case r != nil && e.topic(r.Subject) != nil:
+		refusal(report.NotSubscribed, "The app has asked for none of the record's subjects.")
+	default:
+		own.Conclude(report.NotSubscribed, "The app of %s is connected and may read the record, but subscribes to none of its subjects.", who)
+	}
+	return own
+}
+
+// asksForRecord reports whether a subject or a pattern covers one of the record's subjects.
+func (e *explanation) asksForRecord(text string) bool {
+	asked, err := subject.Parse(text)
+	t := e.topic(text)
+	return err == nil && t != nil && slices.ContainsFunc(t.subjects, func(own string) bool {
+		s, err := subject.Parse(own)
+		return err == nil && asked.Matches(s.Key)
+	})
+}
+
+// judgeRights says why a session may read none of the record's subjects.
+func (e *explanation) judgeRights(who string, s *wsedge.InquiredSession) (own report.Report) {
+	if len(s.Rules) > 0 {
+		concludeFromRules(&own, who, s.Rules)
+		return own
+	}
+	// The rights may be to a mapping that has no subject for the record.
+	for _, right := range s.Rights {
+		if t := e.topic(right); t != nil && t.cause != "" {
+			own.Conclude(t.cause, "%s", t.why)
+		}
+	}
+	own.Conclude(report.Forbidden, "The token of %s has no permission for any subject of the record: %s.", who, cmp.Or(s.Dropped, "it may read "+rightsOf(s)))
+	return own
+}
+
+func rightsOf(s *wsedge.InquiredSession) string {
+	return cmp.Or(strings.Join(s.Rights, " "), "nothing in these topics")
 }
 
 func standing(sub *wsedge.InquiredSubscription) string {
@@ -195,6 +270,9 @@ func (e *explanation) judgeSubscription(r *report.Report, who string, s *wsedge.
 	case s.Blocked:
 		r.Conclude(report.Behind, "The record was sent to %s, but may not have arrived: that app or its network takes no data.", who)
 	default:
+		if i := slices.Index(t.subjects, sub.Covers); sub.Filter != "" && i >= 0 && t.frames[i] == nil {
+			e.NoteUnchecked("the record is too long to test filters with it")
+		}
 		r.Conclude(report.Sent, "Nothing holds the record back from %s, so look at the app: it gets it as %s, unless it is on a page that was not loaded.", who, sub.Covers)
 	}
 }

@@ -19,6 +19,8 @@ type Report struct {
 	Found    int      `json:"found"`    // sessions
 	Cause    Cause    `json:"cause"`
 	Sentence string   `json:"sentence"` // names the cause
+	// Unchecked has the reasons why a worse cause may have gone unnoticed. Sentence begins with them.
+	Unchecked []string `json:"unchecked,omitempty"`
 }
 
 // A Fact is a line of a report.
@@ -49,10 +51,13 @@ const (
 	NoSession     Cause = "no_session"
 )
 
-// precedence decides between the causes of several sessions. A session that subscribes to the record
-// says more than one that does not, which may be a device with another page open.
+// precedence decides between the causes of several sessions. A session that has asked for the record says more than
+// one that has not, which may be a device with another page open. Sent holds only if no session lacks the record.
 var precedence = []Cause{
-	NoTopic, NotFound, NotRead, Deleted, Unreadable, Filtered, Late, Behind, Sent, NoSubject, Elsewhere, Forbidden, Refused, NotSubscribed, NoSession, "",
+	NoTopic, NotFound, NotRead, Deleted, Unreadable,
+	Refused, Filtered, Late, Behind,
+	NoSubject, Elsewhere, Forbidden, NotSubscribed,
+	Sent, NoSession, "",
 }
 
 // Outranks reports whether c says more than other. Every cause outranks the empty one.
@@ -64,9 +69,27 @@ func (c Cause) Outranks(other Cause) bool {
 func (r *Report) Conclude(c Cause, format string, args ...any) {
 	if c.Outranks(r.Cause) {
 		r.Cause = c
-		r.Sentence = printable(fmt.Sprintf(format, args...))
+		r.Sentence = r.caveat() + printable(fmt.Sprintf(format, args...))
 	}
 }
+
+// NoteUnchecked adds a clause that says what could not be checked. The sentence keeps it, whatever the cause.
+func (r *Report) NoteUnchecked(format string, args ...any) {
+	clause, finding := printable(fmt.Sprintf(format, args...)), r.finding()
+	if !slices.Contains(r.Unchecked, clause) {
+		r.Unchecked = append(r.Unchecked, clause)
+		r.Sentence = r.caveat() + finding
+	}
+}
+
+func (r *Report) caveat() string {
+	if len(r.Unchecked) == 0 {
+		return ""
+	}
+	return "This answer is incomplete: " + strings.Join(r.Unchecked, "; ") + ". "
+}
+
+func (r *Report) finding() string { return strings.TrimPrefix(r.Sentence, r.caveat()) }
 
 // Merge adds the sessions of nodes that only another report has.
 func (r *Report) Merge(other *Report) {
@@ -74,7 +97,10 @@ func (r *Report) Merge(other *Report) {
 	r.Nodes = append(r.Nodes, other.Nodes...)
 	r.Found += other.Found
 	if other.Found > 0 {
-		r.Conclude(other.Cause, "%s", other.Sentence)
+		r.Conclude(other.Cause, "%s", other.finding())
+	}
+	for _, clause := range other.Unchecked {
+		r.NoteUnchecked("%s", clause)
 	}
 }
 
