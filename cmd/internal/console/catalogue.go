@@ -104,11 +104,20 @@ func (c Catalogue) entry(ctx context.Context, name string, isIndexed bool) Entry
 	if list := c.Config.Fields.Of(name); list != nil {
 		e.Fields = cmp.Or(list.String(), "none")
 	}
-	if view.Exposed && view.State && isIndexed {
-		e.Samples = sampleSubjects(name, indexedKeys(ctx, c.Bridge, name, view.Partitions))
+	if !view.Exposed {
+		return e
 	}
-	if view.Exposed && len(e.Samples) == 0 {
-		e.Samples = sampleSubjects(name, cachedKeys(c.Cache.Logs(name)))
+	isStateKnown := false
+	if view.State && isIndexed {
+		keys, err := indexedKeys(ctx, c.Bridge, name, view.Partitions) // The status says why there is no state.
+		e.Samples, isStateKnown = sampleSubjects(name, keys), err == nil
+	}
+	if len(e.Samples) == 0 {
+		keys := cachedKeys(c.Cache.Logs(name))
+		if isStateKnown { // The cache also has deleted keys. It adds only the null key, which is in no state.
+			keys = slices.DeleteFunc(keys, func(key []byte) bool { return key != nil })
+		}
+		e.Samples = sampleSubjects(name, keys)
 	}
 	return e
 }

@@ -22,19 +22,19 @@ const (
 )
 
 // indexedKeys returns the first keys of a state, which has them also if the topic has been quiet for long.
-func indexedKeys(ctx context.Context, b *bridge.Bridge, topic string, partitions int32) (keys [][]byte) {
+func indexedKeys(ctx context.Context, b *bridge.Bridge, topic string, partitions int32) (keys [][]byte, err error) {
 	q := bridge.KeyQuery{Topic: topic, Prefix: true, Most: keysPerRead}
 	for i := range partitions {
 		q.Partitions = append(q.Partitions, i)
 	}
 	list, err := b.StateKeys(ctx, q)
 	if err != nil {
-		return nil // The status says why there is no state.
+		return nil, err
 	}
 	for _, k := range list.Keys {
 		keys = append(keys, k.Key)
 	}
-	return keys
+	return keys, nil
 }
 
 // cachedKeys returns the keys of some recent records. A null key is nil.

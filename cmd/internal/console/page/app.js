@@ -79,6 +79,11 @@ function refresh() {
   for (const poll of [cluster, sessions, catalogue]) poll.now();
 }
 $('again').addEventListener('click', refresh);
-for (const id of ['filter', 'order']) $(id).addEventListener('input', () => cluster.now());
+for (const id of ['filter', 'order']) {
+  $(id).addEventListener('input', () => {
+    $('parts').closest('.scroll').scrollTop = 0;
+    cluster.now();
+  });
+}
 showUnknownFlow();
 refresh();

@@ -21,11 +21,13 @@ import { currentView } from './views.js';
  * @property {string[]} [samples]
  */
 
+const SAMPLE_LIFETIME = 30000; // Samples of recent records are kept for this many milliseconds.
+
 const rows = new Keyed($('catalogue'), (/** @type {Entry} */ entry) => {
   const root = element('li');
   root.appendChild(element('h4')).append(data(entry.topic));
   const row = {
-    root, entry, samples: [],
+    root, entry, samples: [], sampledAt: 0,
     showTags: textList(root.appendChild(element('ul', undefined, 'tags'))),
     template: root.appendChild(element('code', '', 'template')),
     subjects: new Keyed(root.appendChild(element('div', undefined, 'samples')), (subject) => {
@@ -52,6 +54,20 @@ function noteOf(entry, hasSamples) {
   return [!hasSamples && 'No recent record gives a sample subject.', entry.fields && `Apps see only these fields: ${entry.fields}`].filter(Boolean).join(' ');
 }
 
+/**
+ * updateSamples keeps buttons from changing while they are in use. It also keeps those of a topic without a state for
+ * a while, because a busy one has other samples in each answer. A state's samples change only if its keys do.
+ * @type {(row: {subjects: Keyed, samples: string[], sampledAt: number}, entry: Entry) => void}
+ */
+function updateSamples(row, entry) {
+  const samples = entry.samples ?? [], now = performance.now();
+  const isInUse = row.subjects.root.matches(':hover, :focus-within');
+  const isRecent = !entry.state && samples.length > 0 && now - row.sampledAt < SAMPLE_LIFETIME;
+  const kept = entry.subscribe && (isInUse || isRecent) ? row.samples : [];
+  if (kept.length === 0) row.sampledAt = now;
+  row.samples = [...new Set([...kept, ...samples])].slice(0, Math.max(kept.length, samples.length));
+}
+
 /** @typedef {{found: number, read: number, mappings: number, shown: Entry[]}} Found */
 
 /** @param {Found & {client: string, tls: boolean, tokens: boolean}} listing */
@@ -63,9 +79,7 @@ function show(listing) {
   put($('catalogue-count'), `${control('catalogue-filter').value.trim() ? 'matching: ' : ''}${topicCount({ all: found, read, mappings, shown: shown.length })}`);
   rows.sync(shown, (entry) => entry.topic, (row, entry) => {
     row.entry = entry;
-    // A busy topic has other samples each time, and its buttons must not change under the pointer.
-    const samples = entry.samples ?? [];
-    row.samples = entry.subscribe ? [...new Set([...row.samples, ...samples])].slice(0, Math.max(row.samples.length, samples.length)) : [];
+    updateSamples(row, entry);
     row.root.classList.toggle('missing', Boolean(entry.missing));
     row.showTags(tagsOf(entry));
     put(row.template, entry.mapping ? `${entry.topic} = ${entry.mapping}` : '');
@@ -85,6 +99,9 @@ export function findTopic(topic) {
   control('catalogue-filter').value = topic;
 }
 
-$('catalogue-filter').addEventListener('input', () => catalogue.now());
+$('catalogue-filter').addEventListener('input', () => {
+  $('catalogue').scrollTop = 0;
+  catalogue.now();
+});
 addEventListener('hashchange', () => catalogue.now());
 onLogout(() => rows.sync([], () => '', () => {}));

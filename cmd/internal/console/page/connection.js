@@ -1,6 +1,6 @@
 // The live view's connection: the protocol of docs/protocol.md over the admin port's WebSocket. It has the permissions
 // of any client, and those of the token in the form. It does not reconnect by itself.
-import { $, control, put } from './dom.js';
+import { $, control, put, count } from './dom.js';
 import { answer, showWarnings } from './answers.js';
 import { addLine } from './log.js';
 
@@ -8,11 +8,14 @@ import { addLine } from './log.js';
 /** @typedef {(m: Message, asked: Message | undefined, frame: string) => void} Handler */
 
 const RETRY = 'Press Publish to retry: an unchanged form keeps its message id, so it is written once.';
+const WELCOME_TIMEOUT = 30000;
+const TOKEN_ENDED = 4001; // The node closes with this code if the token has expired or was revoked.
 
 /** @type {WebSocket | null} */
 let socket = null;
 let isReady = false, lastId = 0;
 let clockOffset = 0; // The node's clock is this many milliseconds ahead of performance.now().
+let maxFrameBytes = Infinity, maxSilence = WELCOME_TIMEOUT, silenceTimer;
 /** @type {Map<number, Message>} These ops have no answer yet. Until isReady, they are not sent either. */
 const waiting = new Map();
 /** @type {Map<string, Handler>} */
@@ -41,25 +44,45 @@ export function send(op) {
  * transmit adds the time to the attempts of a publish, so that the node can search Kafka for them before a late retry.
  * @param {Message} message
  */
-function transmit({ attempts, ...op }) {
+function transmit(message) {
+  const { attempts, ...op } = message;
   if (attempts) {
     if (attempts.length) op.tried = [Math.min(...attempts), Math.max(...attempts)];
-    op.sent = Math.round(performance.now() + clockOffset);
+    op.sent = message.sent = Math.round(performance.now() + clockOffset);
     attempts.push(op.sent);
   }
-  socket.send(JSON.stringify(op));
+  const frame = JSON.stringify(op), size = new Blob([frame]).size;
+  if (size <= maxFrameBytes) {
+    socket.send(frame);
+    return;
+  }
+  // The node would close the connection without an answer, and that ends the subscriptions too.
+  const why = `not sent, because the request has ${count(size)} bytes and the limit is ${count(maxFrameBytes)}`;
+  receive({ op: 'error', id: op.id, code: 'too_large', message: why }, '');
 }
 
-/** @param {string} [why] The answer to the ops that still wait. */
-export function disconnect(why = 'no answer: the connection ended') {
+/**
+ * forgetAttempt leaves a refused attempt out of the later ones' `tried`, because it has written nothing.
+ * @param {Message} message
+ */
+function forgetAttempt({ attempts, sent }) {
+  if (attempts?.includes(sent)) attempts.splice(attempts.indexOf(sent), 1);
+}
+
+/**
+ * @param {string} [why] The answer to the ops that still wait.
+ * @param {boolean} [mayRetry] It is false if the same ops would fail again.
+ */
+export function disconnect(why = 'no answer: the connection ended', mayRetry = true) {
   if (!socket) return;
+  clearTimeout(silenceTimer);
   socket.onmessage = socket.onclose = null;
   socket.close();
   socket = null;
   isReady = false;
   showState('not connected', 'idle');
   handlers.get('close')?.({ op: 'close' }, undefined, '');
-  for (const op of waiting.values()) answer(op.op, op.attempts?.length ? `${why}. ${RETRY}` : why, true);
+  for (const op of waiting.values()) answer(op.op, mayRetry && op.attempts?.length ? `${why}. ${RETRY}` : why, true);
   waiting.clear();
 }
 
@@ -75,12 +98,30 @@ function showState(text, look = '') {
 function connect() {
   showState('connecting…', 'idle');
   socket = new WebSocket(`${location.protocol === 'https:' ? 'wss' : 'ws'}://${location.host}/console/ws`, 'tidewire.v1.json');
-  socket.onmessage = (event) => receive(JSON.parse(event.data), event.data);
-  socket.onclose = (event) => {
-    disconnect(isReady ? undefined : 'the node refused the connection');
-    if (!event.wasClean) showState('not connected', 'off');
-    addLine('error', '', `connection closed${event.code === 1006 ? '' : ` (${event.code} ${event.reason})`}: subscribe again to continue`);
+  maxSilence = WELCOME_TIMEOUT;
+  expectFrame();
+  socket.onmessage = (event) => {
+    receive(JSON.parse(event.data), event.data);
+    if (socket) expectFrame();
   };
+  socket.onclose = (event) => {
+    const needsToken = event.code === TOKEN_ENDED;
+    if (needsToken) disconnect('no answer: the token is not valid, so enter another one', false);
+    else disconnect(isReady ? undefined : 'the connection failed, or the node refused it');
+    if (!event.wasClean) showState('not connected', 'off');
+    const remedy = needsToken ? 'enter another token, and subscribe again' : 'subscribe again to continue';
+    addLine('error', '', `connection closed${event.code === 1006 ? '' : ` (${event.code} ${event.reason})`}: ${remedy}`);
+  };
+}
+
+// expectFrame ends a connection without heartbeats, which the browser would show as open for many minutes.
+function expectFrame() {
+  clearTimeout(silenceTimer);
+  silenceTimer = setTimeout(() => {
+    disconnect('no answer: the node is silent');
+    showState('not connected', 'off');
+    addLine('error', '', 'connection closed, because the node is silent: subscribe again to continue');
+  }, maxSilence);
 }
 
 /**
@@ -123,9 +164,11 @@ export const isSubscribing = (subject) => [...waiting.values()].some((m) => m.op
 on('welcome', (m) => {
   showState(`connected to ${m.node}`);
   clockOffset = m.now - performance.now();
+  maxFrameBytes = m.max_frame_bytes;
+  maxSilence = 2 * m.heartbeat_ms;
   const token = control('token').value.trim();
   if (token) socket.send(JSON.stringify({ op: 'auth', token }));
-  else if (m.auth === 'required') disconnect(askForToken());
+  else if (m.auth === 'required') disconnect(askForToken(), false);
   else sendWaiting();
 });
 on('authed', sendWaiting);
@@ -134,10 +177,12 @@ on('error', (m, asked) => {
     replaceSubscription(asked);
     return;
   }
+  if (m.code === 'late') clockOffset = m.now - performance.now(); // performance.now() may pause during sleep.
+  if (asked && m.code !== 'unavailable') forgetAttempt(asked);
   const lacksToken = m.code === 'unauthenticated' && !control('token').value.trim();
   const text = lacksToken ? askForToken() : `${m.code}: ${m.message}`;
   addLine('error', asked?.subject ?? '', text);
   if (isReady) answer(asked?.op, asked?.attempts && m.retry_ms ? `${text}. ${RETRY}` : text, true);
-  else disconnect(text); // The token was refused.
+  else disconnect(text, Boolean(m.retry_ms)); // The token was refused.
 });
 on('bye', (m) => addLine('error', '', `the node ends the connection: ${m.reason}`));

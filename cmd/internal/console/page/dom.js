@@ -142,5 +142,3 @@ export function span(seconds) {
   if (s < 86400) return `${Math.floor(s / 3600)} h ${Math.floor((s % 3600) / 60)} min`;
   return `${Math.floor(s / 86400)} d ${Math.floor((s % 86400) / 3600)} h`;
 }
-
-export const clock = (t = new Date()) => t.toLocaleTimeString();

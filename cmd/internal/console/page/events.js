@@ -1,11 +1,12 @@
 // The list of what has changed since the page was opened.
-import { $, element, data, clock, counted } from './dom.js';
+import { $, element, data, counted } from './dom.js';
+import { timeElement } from './times.js';
 
 let previous = null; // the status to which logChanges compares the next one
 
 function logEvent(...parts) {
   const li = element('li');
-  li.append(element('time', clock()), ...parts);
+  li.append(timeElement(new Date()), ...parts);
   $('events').prepend(li);
   while ($('events').childElementCount > 50) $('events').lastChild.remove();
 }

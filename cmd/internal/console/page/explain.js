@@ -23,9 +23,9 @@ $('ask').addEventListener('submit', async (event) => {
   try {
     const query = new URLSearchParams({ subject: control('ask-subject').value.trim(), user: control('ask-user').value.trim() });
     const report = await request(`/explain?${query}`, TIMEOUT);
-    if (own === asked) show(report.sentence, [...report.record, ...report.sessions], report.cause === 'sent');
+    if (own === asked) show(report.sentence, [...report.record, ...report.sessions], report.cause === 'sent' && !report.unchecked);
   } catch (err) {
-    if (own === asked) show(`No answer: ${err.message}`);
+    if (own === asked) show(`${err.status < 500 ? 'Refused' : 'No answer'}: ${err.message}`);
   }
 });
 

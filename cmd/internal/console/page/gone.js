@@ -1,5 +1,6 @@
 // This module says that the console's node does not answer, and names the other nodes, whose consoles may.
-import { $, element, data, put, Keyed, clock, span } from './dom.js';
+import { $, element, data, put, Keyed, span } from './dom.js';
+import { clock } from './times.js';
 
 /** @typedef {{name: string, url: URL | null, state: string}} Peer */
 

@@ -1,8 +1,9 @@
 // The list of records and notes in the live view, the newest first.
-import { $, control, element, data, put, clock, counted, hasSelection } from './dom.js';
+import { $, control, element, data, put, counted, hasSelection } from './dom.js';
 import { suggestFormat } from './formats.js';
 import { fillOffsets } from './offsets.js';
 import { drawRecord, positionOf, shortened } from './record.js';
+import { timeElement } from './times.js';
 
 const MAX_LINES = 200;
 // A waiting record keeps its whole frame, and the list may be paused for long.
@@ -30,7 +31,7 @@ function add(line) {
  */
 export function addLine(kind, subject, text, position) {
   const at = new Date();
-  const parts = () => [element('time', clock(at)), subject && data(subject, 'subject'), data(shortened(text), 'value'), position && positionOf(position)];
+  const parts = () => [timeElement(at), subject && data(subject, 'subject'), data(shortened(text), 'value'), position && positionOf(position)];
   add({ kind, size: text.length, draw: () => parts().filter(Boolean) });
 }
 

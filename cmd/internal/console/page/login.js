@@ -30,6 +30,7 @@ $('login-form').addEventListener('submit', async (event) => {
   event.preventDefault();
   const token = control('login-token').value.trim();
   control('login-token').value = '';
+  put($('login-why'), 'Logging in…');
   try {
     await request('/console/login', TIMEOUT, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ token }) });
     dialog.close();

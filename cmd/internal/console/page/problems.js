@@ -1,5 +1,6 @@
 // Shows the node's verdict: in the header of every view, and as the overview's list of problems. Package health decides it.
 import { $, element, data, put, attribute, Keyed, counted, span, textList } from './dom.js';
+import { isToday } from './times.js';
 
 /** @typedef {'ok' | 'notice' | 'degraded' | 'down' | 'unknown'} Level */
 /** @typedef {{key: string, level: Level, stage: string, title: string, cause: string, effect?: string, remedy?: string, details?: string[]}} Problem */
@@ -45,7 +46,7 @@ function sinceText(duration) {
   if (!duration) return '';
   const start = new Date(Date.now() - 1000 * duration.seconds);
   const minute = start.toLocaleTimeString(undefined, { timeStyle: 'short' });
-  const when = start.toDateString() === new Date().toDateString() ? minute : `${start.toLocaleDateString()} ${minute}`;
+  const when = isToday(start) ? minute : `${start.toLocaleDateString()} ${minute}`;
   return duration.at_least ? `for at least ${span(duration.seconds)}, since ${when} or earlier` : `for ${span(duration.seconds)}, since ${when}`;
 }
 

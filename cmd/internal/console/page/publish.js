@@ -6,12 +6,14 @@ import { addLine } from './log.js';
 
 // headersOf reads "name: value" lines.
 function headersOf(text) {
-  const headers = {};
+  const headers = Object.create(null); // A header may have the name __proto__.
   for (const l of text.split('\n')) {
     if (!l.trim()) continue;
     const i = l.indexOf(':');
     if (i < 1) throw new Error(`a header must be "name: value", not ${JSON.stringify(l)}`);
-    headers[l.slice(0, i).trim()] = l.slice(i + 1).trim();
+    const name = l.slice(0, i).trim();
+    if (name in headers) throw new Error(`the header ${JSON.stringify(name)} is there twice, but a publish has one value for each name`);
+    headers[name] = l.slice(i + 1).trim();
   }
   return headers;
 }

@@ -2,6 +2,7 @@
 import { element, data, count } from './dom.js';
 import { dataOf, indented } from './exact.js';
 import { offsetOf } from './offsets.js';
+import { isToday, timeElement } from './times.js';
 
 /** @typedef {import('./connection.js').Message} Message */
 
@@ -31,8 +32,7 @@ export function positionOf([partition, epoch, seqno], offset) {
 function timeOf(ts) {
   const at = new Date(ts);
   if (ts < 0 || Number.isNaN(at.getTime())) return element('span', ts > 0 ? 'invalid timestamp' : 'no timestamp', 'dim');
-  const time = element('time', (at.toDateString() === new Date().toDateString() ? timeOfDay : dateAndTime).format(at));
-  time.dateTime = at.toISOString();
+  const time = timeElement(at, () => (isToday(at) ? timeOfDay : dateAndTime).format(at));
   time.title = `Kafka's timestamp: ${time.dateTime}`;
   return time;
 }

@@ -1,6 +1,8 @@
 // Shows the schema of a topic's values next to the forms that try it.
 import { $, control, put } from './dom.js';
+import { request } from './request.js';
 
+const TIMEOUT = 8000;
 const MOST = 20000; // characters of all types
 let topic = '';
 
@@ -30,13 +32,7 @@ export async function showSchema(subject) {
   const selected = subject.split('/')[1] ?? '';
   if (selected === topic) return;
   topic = selected;
-  let model;
-  try {
-    const answer = await fetch(`/console/schema?topic=${encodeURIComponent(selected)}`, { cache: 'no-store' });
-    if (answer.ok) model = await answer.json();
-  } catch {
-    // as without an answer
-  }
+  const model = await request(`/console/schema?topic=${encodeURIComponent(selected)}`, TIMEOUT).catch(() => undefined);
   if (topic !== selected) return; // another topic was selected since
   if (!model) topic = ''; // so that it is requested again the next time
   $('schema').hidden = !model?.root;

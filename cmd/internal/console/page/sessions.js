@@ -75,7 +75,11 @@ export function watchSessions() {
     answer: show,
     failure: () => put($('sessions-count'), 'not up to date'),
   });
-  const turn = (by) => { offset = Math.min(Math.max(0, offset + by), MOST - PAGE); poll.now(); };
+  const turn = (by) => {
+    offset = Math.min(Math.max(0, offset + by), MOST - PAGE);
+    $('session-list').scrollTop = 0;
+    poll.now();
+  };
   $('newer').addEventListener('click', () => turn(-PAGE));
   $('older').addEventListener('click', () => turn(PAGE));
   $('sessions-user').addEventListener('input', () => turn(-offset));

@@ -26,18 +26,42 @@ function chip(subject) {
   $('subs').append(li);
 }
 
-/** @param {boolean} staysWithinPage Whether a subscription with a limit gets only the changes of its page. */
-function subscribe(staysWithinPage) {
+// subscribe sends what the form shows and nothing else, so the button repeats a click on a sample.
+function subscribe() {
   /** @type {import('./snippets.js').Subscription} */
   const sub = { subject: control('sub-subject').value };
   const filter = control('sub-filter').value.trim(), limit = Number(control('sub-limit').value), history = Number(control('sub-history').value);
-  if (limit) control('sub-state').checked = true; // Only a state has pages.
   if (control('sub-state').checked) sub.state = true;
   else if (history) sub.history = history;
   if (limit) sub.limit = limit;
   if (filter) sub.filter = filter;
   showCode(sub);
-  send({ op: 'sub', ...sub, ...(limit && staysWithinPage ? { within: true } : {}) });
+  send({ op: 'sub', ...sub });
+}
+
+/**
+ * setState keeps the options consistent: only a state has a limit, and a state overrides the history.
+ * @param {boolean} wantsState
+ */
+function setState(wantsState) {
+  control('sub-state').checked = control('sub-history').disabled = wantsState;
+  if (!wantsState) control('sub-limit').value = '';
+}
+
+/** @type {{topic: string, hasState: boolean} | undefined} The options follow the subject until the user sets one. */
+let clicked;
+
+/** @type {(subject: string) => string} */
+const topicOf = (subject) => subject.split('/')[1];
+
+function proposeOptions() {
+  if (!clicked) return;
+  const subject = control('sub-subject').value;
+  // Records without a key are in no state.
+  const wantsState = clicked.hasState && topicOf(subject) === clicked.topic && subject.lastIndexOf('/') > 0;
+  control('sub-history').value = wantsState ? '' : String(FIRST_RECORDS);
+  control('sub-limit').value = subject.endsWith('/*') ? String(FIRST_RECORDS) : '';
+  setState(wantsState);
 }
 
 /**
@@ -46,24 +70,26 @@ function subscribe(staysWithinPage) {
  * @param {boolean} hasState
  */
 export function watch(subject, hasState) {
-  const wantsState = hasState && subject.lastIndexOf('/') > 0; // Records without a key are in no state.
   disconnect();
   clearLog();
   control('hold').checked = false;
   control('sub-subject').value = subject;
   control('sub-filter').value = '';
-  control('sub-state').checked = wantsState;
-  control('sub-history').value = wantsState ? '' : String(FIRST_RECORDS);
-  control('sub-limit').value = wantsState && subject.endsWith('/*') ? String(FIRST_RECORDS) : '';
-  subscribe(false);
+  clicked = { topic: topicOf(subject), hasState };
+  proposeOptions();
+  subscribe();
   showSchema(subject);
   $('h-try').focus({ preventScroll: true });
   $('try').scrollIntoView({ block: 'nearest' });
 }
 
+$('sub-subject').addEventListener('input', proposeOptions);
+for (const id of ['sub-state', 'sub-history', 'sub-limit']) $(id).addEventListener('input', () => { clicked = undefined; });
+$('sub-state').addEventListener('input', () => setState(control('sub-state').checked));
+$('sub-limit').addEventListener('input', () => { if (control('sub-limit').value) setState(true); });
 $('sub').addEventListener('submit', (event) => {
   event.preventDefault();
-  subscribe(true);
+  subscribe();
 });
 
 // erase removes what a token has brought, because it would pass for what the next one gets.
@@ -80,6 +106,15 @@ onLogout(() => {
   control('token').value = '';
 });
 
+/**
+ * report also replaces "subscribed" beside the button, because new records push a line out of the list.
+ * @type {(kind: 'note' | 'warning' | 'error', subject: string, text: string) => void}
+ */
+function report(kind, subject, text) {
+  addLine(kind, subject, text);
+  answer('sub', `${subject}: ${text}`, kind !== 'note');
+}
+
 on('msg', (m, _, frame) => addRecord(m, frame));
 on('subbed', (m) => {
   chip(m.subject);
@@ -91,9 +126,9 @@ on('live', (m) => {
   showPage(m.subject);
   addLine('note', m.subject, 'live: existing records were sent, new ones follow');
 });
-on('stale', (m) => addLine('warning', m.subject, 'stale: the list may lack recent changes'));
-on('fresh', (m) => addLine('note', m.subject, 'the list is up to date again'));
-on('gap', (m) => addLine('error', m.subject, `records lost: ${m.reason}`));
+on('stale', (m) => report('warning', m.subject, 'stale: the list may lack recent changes'));
+on('fresh', (m) => report('note', m.subject, 'the list is up to date again'));
+on('gap', (m) => report('error', m.subject, `records lost: ${m.reason}`));
 on('unsubbed', (m) => {
   if (subs.get(m.subject)?.contains(document.activeElement)) $('log').focus();
   subs.get(m.subject)?.remove();
@@ -103,8 +138,7 @@ on('unsubbed', (m) => {
     clearLog(); // The old records would look as if they matched the new filter.
     return;
   }
-  addLine('note', m.subject, `unsubscribed (${m.reason})`);
-  answer('sub', `unsubscribed from ${m.subject}`);
+  report(m.reason === 'asked' ? 'note' : 'error', m.subject, `unsubscribed (${m.reason})`);
 });
 on('close', () => {
   if (subs.size) answer('sub', '');
