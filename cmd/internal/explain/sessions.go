@@ -195,7 +195,7 @@ func (e *explanation) judgeSession(who string, s *wsedge.InquiredSession) (own r
 		if s.MayRead {
 			refusal(report.Refused, "The node answered: "+r.Message+".")
 		} else {
-			refusal(report.Refused, e.judgeRights(who, s).Sentence)
+			refusal(report.Refused, e.judgeRights(cmp.Or(s.User, who), s).Sentence)
 		}
 	case own.Cause != "":
 	case !s.MayRead:
