@@ -63,7 +63,8 @@ async function tooLarge(it, page) {
   await openTopics(it, page);
   await click(page, '/prices/*');
   await shows(it, page, { '#subs bdi': '/prices/*' });
-  await publish(page, '/prices/large', 'text', 'ä word '.repeat(137_500)); // It has 1.1 MB, but fewer characters than the limit.
+  // The value has 1.1 MB, but fewer characters than the limit has bytes.
+  await publish(page, '/prices/large', 'text', 'ä word '.repeat(137_500));
   await shows(it, page, { '#pub-answer': /^too_large: not sent.* the limit is 1,048,576$/, '#subs bdi': '/prices/*' });
 }
 
