@@ -138,19 +138,25 @@ func TestConsoleOnTheAdminPort(t *testing.T) {
 		if f, err := w.ask(t.Context(), 1, map[string]any{"op": "sub", "subject": "/" + topic + "/*"}); err != nil || f.Op != "subbed" {
 			t.Fatalf("%+v, %v", f, err)
 		}
+		app, _, err := websocket.Dial(t.Context(), "ws://"+a.node.Addr()+"/ws?subject=/"+topic+"/k&history=1", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = app.CloseNow() }()
 		if f := w.publish(t, map[string]any{"op": "pub", "subject": "/" + topic + "/k", "data": 1, "mid": "m", "ack": "replicated"}); f.Op != "acked" {
 			t.Fatalf("%+v", f)
 		}
 		if f, err := w.ask(t.Context(), 3, map[string]any{"op": "pub", "subject": "/closed/k", "data": 1}); err != nil || f.Code != "bad_subject" {
 			t.Fatalf("%+v, %v", f, err)
 		}
-		// The publish and the subscription are in the counters of /status, and the session is in
-		// the list of sessions.
+		// /status counts the publishes, but only the app's connection and delivery. The list of sessions has the console.
 		eventually(t, "the counters", func() bool {
 			s := a.cluster(t).Nodes[0]
 			c := s.Counters
-			return c != nil && c.Records == 1 && c.RecordBytes == 2 && c.Delivered == 1 && c.DeliveredBytes > 20 && c.Publishes == 1 && c.NotPublished >= 1
+			return s.Connections == 1 && s.Subscriptions == 1 &&
+				c != nil && c.Records == 1 && c.RecordBytes == 2 && c.Delivered == 1 && c.DeliveredBytes > 20 && c.Publishes == 1 && c.NotPublished >= 1
 		})
+		_ = app.CloseNow()
 		var list admin.SessionList
 		eventually(t, "the session alone", func() bool {
 			list = admin.SessionList{}
