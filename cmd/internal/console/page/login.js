@@ -18,11 +18,17 @@ export function onLogout(erase) {
   erasers.push(erase);
 }
 
+/** @type {(text: string, look: 'dim' | 'bad') => void} */
+function say(text, look) {
+  put($('login-why'), text);
+  $('login-why').className = look;
+}
+
 export function login(after) {
   done = after;
   for (const erase of erasers) erase();
   if (dialog.open) return;
-  put($('login-why'), '');
+  say('', 'dim');
   dialog.showModal();
 }
 
@@ -30,13 +36,13 @@ $('login-form').addEventListener('submit', async (event) => {
   event.preventDefault();
   const token = control('login-token').value.trim();
   control('login-token').value = '';
-  put($('login-why'), 'Logging in…');
+  say('Logging in…', 'dim');
   try {
     await request('/console/login', TIMEOUT, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ token }) });
     dialog.close();
     done();
   } catch (err) {
-    put($('login-why'), err.message);
+    say(err.message, 'bad');
     $('login-token').focus();
   }
 });
