@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
 
@@ -178,8 +177,9 @@ func (l *List) Revision() (revision string) {
 	return revision
 }
 
-// ShowsAuthor reports whether clients see the header in which a node names the publisher.
-func (l *List) ShowsAuthor() bool { return l.headers[port.HeaderUser] }
+// ShowsAuthor reports whether clients see the header in which a node names the publisher. That is bridge.HeaderUser,
+// which this package may not import.
+func (l *List) ShowsAuthor() bool { return l.headers["tidewire-user"] }
 
 // ShowsHeader reports whether clients see a header.
 func (l *List) ShowsHeader(name string) bool { return l.headers[name] }
