@@ -7,6 +7,10 @@ const FAULTS = {
   'no answer': () => {},
   'half an answer': (response) => response.writeHead(200, { 'content-length': 1000 }).write('<!doctype html>'),
   'Bad Gateway': (response) => response.writeHead(502).end('Bad Gateway'),
+  'a new page whose script redirects to a login': (response) => {
+    if (/\.(js|css)$/.test(response.req.url)) response.writeHead(302, { location: '/login' }).end();
+    else response.writeHead(200, { 'content-type': 'text/html' }).end('<!doctype html><script src="/main.js"></script><script src="/app.js"></script>');
+  },
 };
 
 /**

@@ -27,7 +27,8 @@ export function save(key, value) {
  */
 export function keepField(id, initial = '') {
   const field = $(id), property = field.type === 'checkbox' ? 'checked' : 'value';
-  field[property] = load(id) ?? (field[property] || initial);
+  const isTyped = field.type === 'text' && field.value !== ''; // The page may have waited for its device meanwhile.
+  if (!isTyped) field[property] = load(id) ?? (field[property] || initial);
   const saveField = () => save(id, field[property]);
   field.addEventListener('input', saveField);
   saveField();

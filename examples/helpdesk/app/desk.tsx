@@ -1,5 +1,5 @@
 // An agent's screen: their teams, the queue of one team, and one ticket.
-import { Fragment, useEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
+import { Fragment, useEffect, useMemo, useRef, useSyncExternalStore } from 'react';
 import { subject } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { Avatar } from './avatar';
@@ -59,22 +59,22 @@ function useTeams() {
 
 // The address has the chosen team, so it stays chosen over a reload.
 function useChosenTeam() {
-  const [team, setTeam] = useState(new URLSearchParams(location.search).get('team') ?? '');
+  const team = useSyncExternalStore(onAddressChange, () => new URLSearchParams(location.search).get('team') ?? '');
   const choose = (name: string) => {
     history.replaceState(null, '', `?${new URLSearchParams({ as: me, team: name })}${location.hash}`);
-    setTeam(name);
+    dispatchEvent(new PopStateEvent('popstate')); // replaceState itself tells no listener.
   };
   return [team, choose] as const;
 }
 
 // The address has the open ticket, as in #1042, so it stays open over a reload.
 function useOpenTicket(): number {
-  return useSyncExternalStore(onHashChange, () => Number(location.hash.slice(1)) || 0);
+  return useSyncExternalStore(onAddressChange, () => Number(location.hash.slice(1)) || 0);
 }
 
-function onHashChange(changed: () => void) {
-  addEventListener('hashchange', changed);
-  return () => removeEventListener('hashchange', changed);
+function onAddressChange(changed: () => void) {
+  addEventListener('popstate', changed);
+  return () => removeEventListener('popstate', changed);
 }
 
 function TeamTab({ team, viewing, isCurrent, onClick }: { team: string; viewing: number; isCurrent: boolean; onClick: () => void }) {

@@ -11,8 +11,16 @@ export function ListState({ name, of }: { name: string; of: Pick<Snapshot, 'erro
   const isStale = !!of.error || (!of.isLive && !!of.asOf);
   useEffect(() => {
     if (!isStale) return;
-    countStale(1);
-    return () => countStale(-1);
+    // A stored list is stale until it has caught up, which usually takes too short to be worth a change of the header.
+    let isCounted = false;
+    const timer = setTimeout(() => {
+      isCounted = true;
+      countStale(1);
+    }, 500);
+    return () => {
+      clearTimeout(timer);
+      if (isCounted) countStale(-1);
+    };
   }, [isStale, countStale]);
   if (of.isLive && !of.error) return null;
   const age = of.asOf ? `As of ${dateAndTime(of.asOf)}` : `${name} is not loaded yet.`;

@@ -3,31 +3,35 @@ const FILES = ['/', '/main.js', '/style.css'];
 const CACHE = 'helpdesk';
 const WAIT_MS = 3000;
 
-self.addEventListener('install', (event) => event.waitUntil(caches.open(CACHE).then((cache) => cache.addAll(FILES))));
+self.addEventListener('install', (event) => event.waitUntil(renewCopy()));
 self.addEventListener('activate', (event) => event.waitUntil(self.clients.claim()));
 self.addEventListener('fetch', (event) => {
   const { origin, pathname } = new URL(event.request.url);
   if (origin !== location.origin || !FILES.includes(pathname)) return;
-  const fresh = download(event.request, pathname);
-  event.waitUntil(fresh.catch(() => {})); // An answer that is too late for this start renews the copy for the next.
-  event.respondWith(freshOrCopy(fresh, pathname));
+  const copy = async () => (await caches.match(pathname)) ?? fetch(event.request);
+  if (pathname !== '/') return event.respondWith(copy()); // The page has renewed the copy, so both are of one release.
+  const renewal = renewOrGetRefusal(event.request).catch(() => {});
+  event.waitUntil(renewal); // Files that are too late for this start serve the next.
+  // A weak signal lets a request hang, which does not make fetch reject.
+  const timeout = new Promise((resolve) => setTimeout(resolve, WAIT_MS));
+  event.respondWith(Promise.race([renewal, timeout]).then((refusal) => refusal ?? copy()));
 });
 
-async function download(request, pathname) {
-  const response = await fetch(request, { signal: AbortSignal.timeout(60_000) });
-  if (!response.ok) return response;
-  await response.clone().blob(); // A network can also stall or fail after the headers.
-  // A full disk must not keep the file from the page.
-  await caches.open(CACHE).then((cache) => cache.put(pathname, response.clone())).catch(() => {});
-  return response;
+// addAll stores all files or none. A redirect fails it, because that would store a login page as a script.
+async function renewCopy() {
+  const options = { cache: 'no-cache', redirect: 'error', signal: AbortSignal.timeout(60_000) };
+  await (await caches.open(CACHE)).addAll(FILES.map((file) => new Request(file, options)));
 }
 
-// A weak signal lets a request hang, and a proxy answers 502 for a server that is down. Neither makes fetch reject.
-async function freshOrCopy(fresh, pathname) {
-  const timeout = new Promise((resolve) => setTimeout(resolve, WAIT_MS));
-  const response = await Promise.race([fresh, timeout]).catch(() => {});
-  if (response && response.status < 500) return response;
-  return (await caches.match(pathname)) ?? fresh;
+// The user must see a redirect to a login, or a refusal. For a server's error, such as 502, the copy is better.
+async function renewOrGetRefusal(request) {
+  try {
+    await renewCopy();
+  } catch (error) {
+    if (error.name === 'QuotaExceededError') await caches.delete(CACHE); // A full disk must not pin an old release.
+    const response = await fetch(request);
+    if (!response.ok && response.status < 500) return response;
+  }
 }
 
 // The browser starts this worker for a push, also while no tab is open.
