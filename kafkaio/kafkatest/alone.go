@@ -60,5 +60,7 @@ func (r Release) Broker(dir string, flags ...string) []string {
 // Java returns the program and arguments that run a class of this release, such as a command-line
 // tool. It logs only warnings and errors.
 func (r Release) Java(class string) []string {
-	return r.source.command(context.Background(), "", "", append(r.source.archiveFlags(), logLevel("warn")), class).Args
+	// The JVM's own messages, as about an archive of classes that does not fit, would go among the program's output.
+	flags := append(r.source.archiveFlags(), logLevel("warn"), "-Xlog:disable", "-Xlog:all=warning:stderr")
+	return r.source.command(context.Background(), "", "", flags, class).Args
 }
