@@ -166,7 +166,7 @@ func TestExplainNamesWhyAnOrderIsMissing(t *testing.T) {
 	if out := s.explain("/events/text -user gus", "cannot be projected"); strings.Contains(out, "\x1b") {
 		t.Error("a value controls the terminal")
 	}
-	s.explain("/orders/old -user anna", "Nothing holds the record back from anna, so look at the app: it gets it as /mine/42/old")
+	s.explain("/orders/old -user anna", "Nothing holds the record back from anna, so look at the app: it gets it as /mine/42/old", "any edge node that was not asked")
 	s.connect(0, "hana", "/mine/42/*", `"subject":"/mine/42/*"`)
 	s.explain("/orders/17 -user hana", "is older than the subscription of hana")
 

@@ -47,6 +47,8 @@ async function otherTopic(it, page) {
   await openTopics(it, page);
   await click(page, '/orders/*');
   await shows(it, page, { '#log .note': /live: / });
+  await page.locator('#sub-subject').fill('/carts/*');
+  it.check(await page.locator('#sub-state').isChecked(), 'the form drops the state of another topic that has one');
   await page.locator('#sub-subject').fill('/prices/*');
   await click(page, 'Subscribe');
   await shows(it, page, { '#sub-answer': 'subscribed to /prices/*' });

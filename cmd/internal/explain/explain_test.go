@@ -129,6 +129,9 @@ func TestTheSentenceHasTheWorstFindingAndWhatWasNotChecked(t *testing.T) {
 		c.other.ID, c.other.User = "b", "anna"
 		answer := wsedge.InquiryAnswer{Sessions: []session{served, c.other}, All: 2 + c.unlisted}
 		e.judgeAnswers([]bridge.NodeID{"n1"}, []wsedge.InquiryAnswer{answer}, []error{nil})
+		if strings.HasSuffix(e.Sentence, " The record reaches 1 of the 2 sessions.") != (c.want != report.Sent) {
+			t.Errorf("%s: the sentence must say if only some sessions get the record: %s", c.name, e.Sentence)
+		}
 		merged := report.Report{Cause: report.NoSession, Sentence: "No session."}
 		merged.Merge(&e.Report)
 		if e.Cause != c.want || !strings.HasPrefix(e.Sentence, c.beginning) || merged.Sentence != e.Sentence {

@@ -77,6 +77,7 @@ func (e *explanation) judgeAnswers(nodes []bridge.NodeID, answers []wsedge.Inqui
 	}
 	hasSilentNode := !isOneSession && errors.Join(errs...) != nil
 	var answered []string
+	served := 0
 	for i, id := range nodes {
 		e.Nodes = append(e.Nodes, string(id))
 		if errs[i] != nil {
@@ -89,20 +90,28 @@ func (e *explanation) judgeAnswers(nodes []bridge.NodeID, answers []wsedge.Inqui
 		a := &answers[i]
 		answered = append(answered, string(id))
 		for k := range a.Sessions {
-			e.judge(id, &a.Sessions[k], e.Found > 1 || hasSilentNode)
+			if e.judge(id, &a.Sessions[k], e.Found > 1 || hasSilentNode) == report.Sent {
+				served++
+			}
 		}
 		if more := a.All - len(a.Sessions); more > 0 {
 			e.Sessions = append(e.Sessions, report.Factf("node", "%s has %d more such sessions: name one by its user or id", id, more))
 			e.NoteUnchecked("only %d of the %d sessions on %s were checked", len(a.Sessions), a.All, id)
 		}
 	}
-	asked := cmp.Or(strings.Join(answered, ", "), "no node")
-	if e.Config.EdgeSecret.IsSet() && !e.Config.Edge {
+	if served > 0 && served < e.Found && e.Cause != report.Sent {
+		e.Sentence += fmt.Sprintf(" The record reaches %d of the %d sessions.", served, e.Found)
+	}
+	asked, mayHaveEdges := cmp.Or(strings.Join(answered, ", "), "no node"), e.Config.EdgeSecret.IsSet() && !e.Config.Edge
+	if mayHaveEdges {
 		asked += "; edge nodes answer only on their own admin ports"
 	}
 	e.Sessions = append(e.Sessions, report.Factf("asked", "%s", asked))
 	e.judgeAbsentUser()
 	e.withoutSessions()
+	if mayHaveEdges && !isOneSession && (e.Cause == report.Sent || e.Cause == report.NoSession && e.user == "") {
+		e.Sentence += " That leaves out the sessions of any edge node that was not asked."
+	}
 }
 
 // withoutSessions concludes what needs no session.
@@ -140,8 +149,9 @@ func (e *explanation) topic(subject string) *shown {
 	return nil
 }
 
-// judge notes a session, and concludes from it. Sentences name one of several sessions, because others may differ.
-func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession, isOneOfSeveral bool) {
+// judge notes a session, concludes from it, and returns its cause. Sentences name one of several sessions, because
+// others may differ.
+func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession, isOneOfSeveral bool) report.Cause {
 	note := func(about, format string, args ...any) {
 		e.Sessions = append(e.Sessions, report.Factf(about, format, args...))
 	}
@@ -170,6 +180,7 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession, isOne
 		note("finding", "%s", own.Sentence)
 	}
 	e.Conclude(own.Cause, "%s", own.Sentence)
+	return own.Cause
 }
 
 // judgeSession returns a report that has only the cause and the sentence for one session.

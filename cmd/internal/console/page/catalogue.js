@@ -5,7 +5,7 @@ import { topicCount } from './counts.js';
 import { rememberFormats } from './formats.js';
 import { onLogout } from './login.js';
 import { Poll } from './poll.js';
-import { watch } from './subscribe.js';
+import { hasState, watch } from './subscribe.js';
 import { currentView } from './views.js';
 
 /**
@@ -27,13 +27,13 @@ const rows = new Keyed($('catalogue'), (/** @type {Entry} */ entry) => {
   const root = element('li');
   root.appendChild(element('h4')).append(data(entry.topic));
   const row = {
-    root, entry, samples: [], sampledAt: 0,
+    root, samples: [], sampledAt: 0,
     showTags: textList(root.appendChild(element('ul', undefined, 'tags'))),
     template: root.appendChild(element('code', '', 'template')),
     subjects: new Keyed(root.appendChild(element('div', undefined, 'samples')), (subject) => {
       const button = element('button');
       button.append(data(subject));
-      button.addEventListener('click', () => watch(subject, row.entry.state));
+      button.addEventListener('click', () => watch(subject));
       return { root: button };
     }),
     note: root.appendChild(element('p', '', 'dim')),
@@ -78,7 +78,7 @@ function show(listing) {
   $('token-field').hidden = !listing.tokens;
   put($('catalogue-count'), `${control('catalogue-filter').value.trim() ? 'matching: ' : ''}${topicCount({ all: found, read, mappings, shown: shown.length })}`);
   rows.sync(shown, (entry) => entry.topic, (row, entry) => {
-    row.entry = entry;
+    hasState.set(entry.topic, entry.state);
     updateSamples(row, entry);
     row.root.classList.toggle('missing', Boolean(entry.missing));
     row.showTags(tagsOf(entry));

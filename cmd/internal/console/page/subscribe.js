@@ -48,17 +48,16 @@ function setState(wantsState) {
   if (!wantsState) control('sub-limit').value = '';
 }
 
-/** @type {{topic: string, hasState: boolean} | undefined} The options follow the subject until the user sets one. */
-let clicked;
+let isProposing = false; // After a click on a sample, the options follow the subject until the user sets one.
 
-/** @type {(subject: string) => string} */
-const topicOf = (subject) => subject.split('/')[1];
+/** @type {Map<string, boolean>} This map says of each topic that the list has shown whether it has a state. */
+export const hasState = new Map();
 
 function proposeOptions() {
-  if (!clicked) return;
+  if (!isProposing) return;
   const subject = control('sub-subject').value;
   // Records without a key are in no state.
-  const wantsState = clicked.hasState && topicOf(subject) === clicked.topic && subject.lastIndexOf('/') > 0;
+  const wantsState = Boolean(hasState.get(subject.split('/')[1])) && subject.lastIndexOf('/') > 0;
   control('sub-history').value = wantsState ? '' : String(FIRST_RECORDS);
   control('sub-limit').value = subject.endsWith('/*') ? String(FIRST_RECORDS) : '';
   setState(wantsState);
@@ -67,15 +66,14 @@ function proposeOptions() {
 /**
  * watch replaces all subscriptions by one.
  * @param {string} subject
- * @param {boolean} hasState
  */
-export function watch(subject, hasState) {
+export function watch(subject) {
   disconnect();
   clearLog();
   control('hold').checked = false;
   control('sub-subject').value = subject;
   control('sub-filter').value = '';
-  clicked = { topic: topicOf(subject), hasState };
+  isProposing = true;
   proposeOptions();
   subscribe();
   showSchema(subject);
@@ -84,7 +82,7 @@ export function watch(subject, hasState) {
 }
 
 $('sub-subject').addEventListener('input', proposeOptions);
-for (const id of ['sub-state', 'sub-history', 'sub-limit']) $(id).addEventListener('input', () => { clicked = undefined; });
+for (const id of ['sub-state', 'sub-history', 'sub-limit']) $(id).addEventListener('input', () => { isProposing = false; });
 $('sub-state').addEventListener('input', () => setState(control('sub-state').checked));
 $('sub-limit').addEventListener('input', () => { if (control('sub-limit').value) setState(true); });
 $('sub').addEventListener('submit', (event) => {

@@ -51,8 +51,8 @@ const (
 	NoSession     Cause = "no_session"
 )
 
-// precedence decides between the causes of several sessions. A session that has asked for the record says more than
-// one that has not, which may be a device with another page open. Sent holds only if no session lacks the record.
+// precedence decides between the causes of several sessions. Of those that lack the record, one that has asked for it
+// says more than one that has not, which may have another page open. Sent holds only if no session lacks the record.
 var precedence = []Cause{
 	NoTopic, NotFound, NotRead, Deleted, Unreadable,
 	Refused, Filtered, Late, Behind,
