@@ -114,15 +114,14 @@ func readEveryWay(t *testing.T, addr, prefix string, since int64) map[string][]*
 		routes["/state"] = append(routes["/state"], parse(t, row))
 	}
 	routes["/sse"] = openStream(t, addr, "", url.Values{"subject": {pattern}, "state": {"true"}}).backlog(1)
-	routes["an SDK"] = publicationsOf(t, addr, cf.SubscribeRequest{Channel: pattern}, 2)
+	routes["an SDK"] = publicationsOf(t, addr, pattern, nil, 2)
 	return routes
 }
 
 // publicationsOf returns the first rows of an SDK's list, with the tags that come from headers.
-func publicationsOf(t *testing.T, addr string, request cf.SubscribeRequest, n int) (msgs []*frame) {
+func publicationsOf(t *testing.T, addr string, channel string, filter *cf.FilterNode, n int) (msgs []*frame) {
 	t.Helper()
-	request.Data = cf.Raw(`{"state":true}`)
-	l := &sdkList{t: t, request: request}
+	l := &sdkList{t: t, request: cf.SubscribeRequest{Channel: channel, Tf: filter, Data: cf.Raw(`{"state":true}`)}}
 	l.connect(addr)
 	defer func() { _ = l.ws.CloseNow() }()
 	for r := range l.replies {
@@ -181,8 +180,8 @@ func TestNoClientSetsOrRemovesTheAuthor(t *testing.T) {
 		if got := authorsOf(t, msgs); !maps.Equal(got, want) {
 			t.Errorf("the records have the authors %v, want %v", got, want)
 		}
-		ofEva := cf.SubscribeRequest{Channel: "/chat/*", Tf: &cf.FilterNode{Key: bridge.HeaderUser, Cmp: "eq", Val: "eva"}}
-		if got := slices.Sorted(maps.Keys(authorsOf(t, publicationsOf(t, c.addr(0), ofEva, 2)))); !slices.Equal(got, []string{"near", "posted"}) {
+		ofEva := &cf.FilterNode{Key: bridge.HeaderUser, Cmp: "eq", Val: "eva"}
+		if got := slices.Sorted(maps.Keys(authorsOf(t, publicationsOf(t, c.addr(0), "/chat/*", ofEva, 2)))); !slices.Equal(got, []string{"near", "posted"}) {
 			t.Errorf("an SDK's filter for the author selects %v", got)
 		}
 	})
