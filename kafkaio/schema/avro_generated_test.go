@@ -360,6 +360,10 @@ func checkRaw(t *testing.T, r bridge.ValueReader, model *avro.Schema, value []by
 	}
 	var v any
 	if rest, bad := model.Decode(value, &v); bad == nil && len(rest) == 0 && err != nil {
+		// Nulls take no bytes, so a short value can be an array that is rightly refused for its length.
+		if errors.Is(err, errTooLong) && len(fmt.Sprint(v)) > roomFor(value) {
+			return
+		}
 		t.Fatalf("%s: %x is refused, %v, and the library reads %v", model, value, err, v)
 	}
 }
@@ -447,5 +451,6 @@ func TestGeneratedAvro(t *testing.T) {
 // FuzzAvroSchemas makes schemas and values from its input.
 func FuzzAvroSchemas(f *testing.F) {
 	f.Add([]byte{12, 3, 14, 2, 1, 0, 5, 6, 3, 2, 0, 1})
+	f.Add([]byte{12, 14, 3, 2, 9, 0, 0, 0, 252, 126, 206, 124, 3, 2, 0, 1})
 	f.Fuzz(func(t *testing.T, choices []byte) { checkGenerated(t, choices) })
 }
