@@ -169,7 +169,7 @@ func TestNoClientSetsOrRemovesTheAuthor(t *testing.T) {
 		}
 		want := map[string]string{"posted": "eva"}
 		for key, rest := range map[string]string{
-			"near": `"data":{},"headers":{" tidewire-user":"ben","tidewire_user":"ben"}`, "text": `"text":"no object"`, "null": `"null":true`,
+			"near": `"data":{},"headers":{" tidewire-user":"ben","tidewire_user":"ben","Tidewire-Note":"allowed"}`, "text": `"text":"no object"`, "null": `"null":true`,
 		} {
 			eva.pub("/chat/"+key, key, `,"ack":"replicated",`+rest)
 			want[key] = "eva"
