@@ -274,14 +274,14 @@ OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$
 
 # Kafka needs Java's full compiler here. With only the quick one, its CPU limits both servers.
 .PHONY: charts
-charts: ## measures beside Centrifugo and PostgreSQL for about half an hour, and draws four charts into docs/charts (CENTRIFUGO=)
+charts: ## measures beside Centrifugo and PostgreSQL for about half an hour, and draws five charts into docs/charts (CENTRIFUGO=)
 	@test -x '$(CENTRIFUGO)' || { echo 'the charts compare with Centrifugo: give the path of its program, as in CENTRIFUGO=../centrifugo'; exit 1; }
 	@ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || command -v initdb >/dev/null || { echo 'the charts compare lists with PostgreSQL: install its server, with pgbench'; exit 1; }
 	mkdir -p bin/charts
 	$(MAKE) bench JSON=bin/charts/three.json SCENARIO='crowds-(plain|p256)|peer-200' DURATION=6s BENCHFLAGS='$(CHARTED)'
 	$(MAKE) bench JSON=bin/charts/three-max.json SCENARIO=peer-max DURATION=4s BENCHFLAGS='$(CHARTED)'
 	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max)|fanout-max|lists' DURATION=4s BENCHFLAGS='$(CHARTED) -cluster-size 1 -env TIDEWIRE_GROUPS=3'
-	$(MAKE) bench JSON=bin/charts/wake.json SCENARIO='wake-(lone|16)' DURATION=3s BENCHFLAGS='$(CHARTED)'
+	$(MAKE) bench JSON=bin/charts/wake.json SCENARIO='wake-(cached|2ms-phones)-(lone|16)' DURATION=3s BENCHFLAGS='$(CHARTED)'
 	$(MAKE) bench JSON=bin/charts/links.json SCENARIO=mobile BENCHFLAGS="-links '^(100k|1m|5m-loss|20m-slows|50m-batch4)/cubic/direct'"
 	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts $(patsubst %,bin/charts/%.json,three three-max one wake links)
 CHARTED = -servers tidewire,centrifugo -warmup 1s

@@ -26,18 +26,22 @@ type panel struct {
 
 var comparisons = []comparison{
 	{
-		file: "throughput.svg", title: "Catching up, throughput and lists",
+		file: "throughput.svg", title: "Catching up and throughput (more is better)",
 		panels: []panel{
-			{"wake-lone", "lone_ms", 1, ServerCentrifugo, "A phone catches up, ms (less is better)", missedRecords},
-			{"wake-16", "phones_s", 1, ServerCentrifugo, "Phones a second, 16 at a time", replayRate},
-			{"wake-16", "rss_mb", 1, ServerCentrifugo, "Memory for that, MB (less is better)", placeOfRecords},
+			{"wake-cached-16", "phones_s", 1, ServerCentrifugo, "Phones that catch up each second, and memory", missedRecords},
 			{"fanout-max", "rate", 1, ServerCentrifugo, "One server: deliveries/s to 1,000 clients", recordsOfFanout},
 			{"peer-max", "timely_rate", 1, ServerCentrifugo, "One server: 512-byte records/s from Kafka", nil},
 			{"peer-max", "timely_rate", 3, ServerCentrifugo, "Three servers: 512-byte records/s from Kafka", sharedRedis},
-			{"lists", usualGet.cpuMetric(), 1, ServerPostgres, "CPU for a list of 50 rows, ms (less is better)", nil},
 		},
 		method: "A rate from Kafka is the highest with a p99 of at most 100\u00a0ms during two seconds. " +
 			"The search has steps of 6%, and stalls can end it early.",
+	},
+	{
+		file: "reads.svg", title: "What a read takes (less is better)",
+		panels: []panel{
+			{"wake-cached-lone", "lone_ms", 1, ServerCentrifugo, "A lone phone catches up, ms", missedRecords},
+			{"lists", usualGet.cpuMetric(), 1, ServerPostgres, "CPU for a list of 50 rows, ms", nil},
+		},
 	},
 	{
 		file: "latency.svg", title: "Latency and its cost (less is better)",
@@ -77,6 +81,9 @@ var comparisons = []comparison{
 	},
 }
 
+// fromKafka has the scenario of a third bar, in which a node fetches from Kafka what the others have in memory.
+var fromKafka = map[string]string{"wake-cached-16": "wake-2ms-phones-16", "wake-cached-lone": "wake-2ms-phones-lone"}
+
 // serverNames has the names of the servers in charts, which are also their keys in Report.Machine.
 var serverNames = map[string]string{ServerTidewire: "Tidewire", ServerCentrifugo: "Centrifugo", ServerPostgres: "PostgreSQL"}
 
@@ -106,12 +113,11 @@ func (c comparison) chart(reports []*Report) (chart, error) {
 		if err != nil {
 			return chart{}, err
 		}
-		f := r.figure(p.scenario, p.metric)
-		isBusy := f.Busy[ServerTidewire] || f.Busy[p.other]
-		g := barGroup{heading: p.heading + busyMark(isBusy), verdict: standing(f, p.other)}
-		for _, server := range []string{ServerTidewire, p.other} {
-			g.bars = append(g.bars, bar{serverNames[server], server, f.Servers[server]})
+		g, isBusy, err := p.group(r)
+		if err != nil {
+			return chart{}, err
 		}
+		g.heading = p.heading + busyMark(isBusy)
 		if p.note != nil {
 			g.note = p.note(r, p)
 		}
@@ -121,13 +127,47 @@ func (c comparison) chart(reports []*Report) (chart, error) {
 	}
 	legend := "A bar is the median of " + strings.Join(setup.runs, " or ") + " runs, and its line their range."
 	if hasSeveralMetrics {
-		legend += " Each pair has its own scale, from zero."
+		legend += " Each panel has its own scale, from zero."
 	}
 	if wasBusy {
 		legend += " " + busyLegend
 	}
 	drawn.notes = []string{legend + " " + c.method, setup.String()}
 	return drawn, nil
+}
+
+// group returns the panel's bars and verdict, and whether the load generator may have limited one of them.
+func (p panel) group(r *Report) (g barGroup, isBusy bool, _ error) {
+	f := r.figure(p.scenario, p.metric)
+	isBusy = f.Busy[ServerTidewire] || f.Busy[p.other]
+	ours := bar{label: serverNames[ServerTidewire], class: ServerTidewire, spread: f.Servers[ServerTidewire]}
+	theirs := bar{label: serverNames[p.other], class: p.other, spread: f.Servers[p.other]}
+	verdict := standing(f.Ratios[p.other], f.Metric)
+	scenario, hasThird := fromKafka[p.scenario]
+	if !hasThird {
+		return barGroup{verdict: "Tidewire is " + verdict, bars: []bar{ours, theirs}}, isBusy, nil
+	}
+	fetched := r.figure(scenario, p.metric)
+	third := bar{label: "Tidewire, Kafka 2 ms away", class: ServerTidewire, spread: fetched.Servers[ServerTidewire]}
+	if third.spread.Runs < minRuns {
+		return g, false, fmt.Errorf("needs %s of %s from %d runs, in the report of %s", p.metric, scenario, minRuns, p.scenario)
+	}
+	ours.label, theirs.label = ours.label+", in memory", theirs.label+", in memory"
+	ours.cost, theirs.cost = memoryOf(r, p.scenario, ServerTidewire), memoryOf(r, p.scenario, p.other)
+	third.cost = memoryOf(r, scenario, ServerTidewire)
+	// These runs are not in pairs, so each must beat all of the other server's.
+	a, b := third.spread, theirs.spread
+	unpaired := Spread{Min: a.Min / b.Max, Median: a.Median / b.Median, Max: a.Max / b.Min}
+	g.verdict = fmt.Sprintf("Tidewire is %s, and from Kafka %s", verdict, standing(unpaired, f.Metric))
+	g.bars = []bar{theirs, ours, third}
+	return g, isBusy || fetched.Busy[ServerTidewire], nil
+}
+
+func memoryOf(r *Report, scenario, server string) string {
+	if s, ok := r.spread(scenario, "rss_mb", server); ok {
+		return significant(s.Median/1000, 2) + "\u00a0GB"
+	}
+	return "memory not measured"
 }
 
 // reportIn returns the report that has the panel's figure.
@@ -175,20 +215,19 @@ func (s *chartSetup) String() string {
 		strings.Join(s.machines, " or "), strings.Join(s.programs, ", "))
 }
 
-// clearRatio is the least difference that counts, because three runs often agree on a smaller one by chance.
-const clearRatio = 1.1
+// clearRatio is the least difference that counts, because a smaller one may not repeat on another day.
+const clearRatio = 4.0 / 3
 
-// standing says which server is better, if every run agrees.
-func standing(f Figure, other string) string {
-	ratio := f.Ratios[other]
+// standing says where Tidewire is, by the ratio of its figures to another server's. Every run must agree.
+func standing(ratio Spread, m Metric) string {
 	isHigher, isLower := ratio.Min > 1 && ratio.Median > clearRatio, ratio.Max < 1 && ratio.Median < 1/clearRatio
 	switch {
 	case !isHigher && !isLower:
-		return "No clear difference"
-	case isHigher == (f.Metric.Better > 0):
-		return "Tidewire is ahead"
+		return "not clearly different"
+	case isHigher == (m.Better > 0):
+		return "ahead"
 	}
-	return "Tidewire is behind"
+	return "behind"
 }
 
 // recordsOfFanout says how few records make the deliveries.
@@ -201,16 +240,8 @@ func recordsOfFanout(r *Report, p panel) string {
 
 func missedRecords(r *Report, _ panel) string {
 	records, _ := strconv.ParseInt(r.Settings["records of wake"], 10, 64) // The bench has written this number.
-	return fmt.Sprintf("It has missed %d of %s records of 512\u00a0bytes.", wakeRecords, thousands(records))
-}
-
-func placeOfRecords(*Report, panel) string {
-	return "Centrifugo keeps all records in memory. Tidewire, here with a cache of three seconds, " +
-		"reads them from Kafka, whose memory is not counted."
-}
-
-func replayRate(*Report, panel) string {
-	return "By default, Tidewire limits what it reads from Kafka."
+	return fmt.Sprintf("A phone has missed %d of %s records of 512\u00a0bytes. Tidewire has them in memory only with a "+
+		"large cache. Kafka's memory is not counted.", wakeRecords, thousands(records))
 }
 
 func sharedRedis(*Report, panel) string {

@@ -24,6 +24,9 @@ func comparedReports(ours ...float64) (reports []*Report) {
 					r.Samples = append(r.Samples,
 						Sample{p.scenario, ServerTidewire, run, map[string]float64{p.metric: v * float64(nodes), "busy": 90, "skipped_share": 84.6}},
 						Sample{p.scenario, p.other, run, map[string]float64{p.metric: 10}})
+					if scenario, ok := fromKafka[p.scenario]; ok {
+						r.Samples = append(r.Samples, Sample{scenario, ServerTidewire, run, map[string]float64{p.metric: v / 10, "rss_mb": 214}})
+					}
 				}
 			}
 		}
@@ -59,14 +62,17 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 		ours       []float64
 		file, want string
 	}{
-		{[]float64{20, 40, 30}, "throughput.svg", "clients Tidewire is ahead Tidewire 30 (20–40) Centrifugo 10"},
-		{[]float64{20, 40, 30}, "throughput.svg", "Three servers: 512-byte records/s from Kafka Tidewire is ahead Tidewire 90 (60–120) Centrifugo 10"},
-		{[]float64{20, 40, 30}, "throughput.svg", "(less is better) Tidewire is behind Tidewire 30 (20–40) PostgreSQL 10"},
+		{[]float64{20, 40, 30}, "throughput.svg", "clients Tidewire is ahead Tidewire: 30 (20–40) Centrifugo: 10"},
+		{[]float64{20, 40, 30}, "throughput.svg", "Tidewire is ahead, and from Kafka behind Centrifugo, in memory: 10, memory not measured " +
+			"Tidewire, in memory: 30 (20–40), memory not measured Tidewire, Kafka 2 ms away: 3.0 (2.0–4.0), 0.21 GB"},
+		{[]float64{90, 200, 200}, "throughput.svg", "Tidewire is ahead, and from Kafka not clearly different"},
+		{[]float64{20, 40, 30}, "throughput.svg", "Three servers: 512-byte records/s from Kafka Tidewire is ahead Tidewire: 90 (60–120) Centrifugo: 10"},
+		{[]float64{20, 40, 30}, "reads.svg", "rows, ms Tidewire is behind Tidewire: 30 (20–40) PostgreSQL: 10"},
 		{[]float64{20, 40, 30}, "latency.svg", "p99, ms † Tidewire is behind"},
 		{[]float64{2, 4, 3}, "throughput.svg", "clients Tidewire is behind"},
 		{[]float64{2, 4, 3}, "links.svg", "Tidewire is ahead"},
-		{[]float64{9, 40, 30}, "links.svg", "No clear difference"},
-		{[]float64{10.1, 10.2, 10.3}, "links.svg", "No clear difference"},
+		{[]float64{9, 40, 30}, "links.svg", "Tidewire is not clearly different"},
+		{[]float64{12, 13, 13.2}, "links.svg", "Tidewire is not clearly different"},
 	} {
 		if text := drawnText(t, comparedReports(c.ours...), c.file); !strings.Contains(text, c.want) {
 			t.Errorf("%v: %s lacks %q:\n%s", c.ours, c.file, c.want, text)
@@ -77,7 +83,8 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 func TestComparisonsSayHowTheyWereMeasured(t *testing.T) {
 	reports := comparedReports(1.5e6, 1_601_597, 1.6e6, 1.7e6, 1.8e6)
 	for file, wants := range map[string][]string{
-		"throughput.svg": {"20 of 2,000,000 records", "1.6 million (1.5–1.8)", "takes in 1,600 a second", "Redis 7.0.15", "PostgreSQL 15.8."},
+		"throughput.svg": {"20 of 2,000,000 records", "1.6 million (1.5–1.8)", "takes in 1,600 a second", "Redis 7.0.15"},
+		"reads.svg":      {"PostgreSQL 15.8."},
 		"latency.svg":    {"Redis 7.0.15."},
 		"links.svg":      {"Tidewire 85%, Centrifugo not measured", "Kafka 4.4.0."},
 		"crowds.svg":     {"Kafka 4.4.0."},
@@ -129,6 +136,9 @@ func TestOnlyBarsOfOneMetricShareAScale(t *testing.T) {
 			t.Fatal(err)
 		}
 		drawn.groups[0].bars[0].spread.Max = 4 * drawn.groups[1].bars[0].spread.Max
+		if longest := drawn.scale(0) * drawn.groups[0].bars[0].spread.Max; longest < 0.9*svgWidth {
+			t.Errorf("%s: the longest bar has %v of %d pixels", c.file, longest, svgWidth)
+		}
 		want := 4.0
 		if c.file == "links.svg" {
 			want = 1

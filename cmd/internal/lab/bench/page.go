@@ -105,7 +105,7 @@ func (r *Report) charts() []chart {
 			for _, server := range serverOrder {
 				if s, ok := r.spread(sc, name, server); ok {
 					class, _, _ := strings.Cut(server, "+")
-					g.bars = append(g.bars, bar{server, class, s})
+					g.bars = append(g.bars, bar{label: server, class: class, spread: s})
 				}
 			}
 			c.add(g)
@@ -127,11 +127,11 @@ func (r *Report) charts() []chart {
 	for _, q := range []struct{ name, group string }{{"p50_ms", "median"}, {"p99_ms", "99%"}} {
 		g := barGroup{heading: q.group}
 		if s, ok := r.spread("latency", q.name, ServerConsumer); ok {
-			g.bars = append(g.bars, bar{ServerConsumer, ServerConsumer, s})
+			g.bars = append(g.bars, bar{label: ServerConsumer, class: ServerConsumer, spread: s})
 		}
 		for _, node := range []string{"n1", "n2", "n3"} {
 			if s, ok := r.spread("latency", node+"_"+q.name, ServerTidewire); ok {
-				g.bars = append(g.bars, bar{node, ServerTidewire, s})
+				g.bars = append(g.bars, bar{label: node, class: ServerTidewire, spread: s})
 			}
 		}
 		c.add(g)

@@ -34,6 +34,7 @@ type bar struct {
 	label  string
 	class  string // CSS class for the colour: the name of a server
 	spread Spread
+	cost   string // This text follows the value, and may be empty.
 }
 
 // add appends a group, unless it has no bars.
@@ -55,8 +56,7 @@ const (
 	svgWidth   = 380
 	svgZoom    = 1.25
 	svgMargin  = 8
-	barHeight  = 14
-	rowHeight  = 19
+	barHeight  = 12
 	lineHeight = 16
 )
 
@@ -68,30 +68,26 @@ func textWidth(class, text string) float64 {
 	return charWidths[class] * float64(utf8.RuneCountInString(text))
 }
 
-func (c *chart) value(b bar) string { return strings.TrimSpace(b.spread.rounded() + " " + c.unit) }
-
-// barsLeft returns where the bars begin, which is behind the longest label.
-func (c *chart) barsLeft() (x float64) {
-	for _, g := range c.groups {
-		for _, b := range g.bars {
-			x = max(x, svgMargin+textWidth("", b.label)+svgMargin)
-		}
+// caption returns the text above a bar.
+func (c *chart) caption(b bar) string {
+	text := strings.TrimSpace(b.label + ": " + b.spread.rounded() + " " + c.unit)
+	if b.cost != "" {
+		text += ", " + b.cost
 	}
-	return x
+	return text
 }
 
-// scale returns the pixels for a unit in the group with an index. It leaves room for the longest value.
+// scale returns the pixels for a unit in the group with an index. The highest run fills the width.
 func (c *chart) scale(group int) float64 {
-	most, valueWidth := 0.0, 0.0
+	most := 0.0
 	for i, g := range c.groups {
 		for _, b := range g.bars {
-			valueWidth = max(valueWidth, textWidth("", c.value(b)))
 			if i == group || !c.scalesGroups {
 				most = max(most, b.spread.Max)
 			}
 		}
 	}
-	return (svgWidth - 2*svgMargin - c.barsLeft() - valueWidth) / cmp.Or(most, 1)
+	return (svgWidth - 2*svgMargin) / cmp.Or(most, 1)
 }
 
 // A drawing is the body of an SVG file, which grows downwards.
@@ -125,16 +121,15 @@ func (d *drawing) rule() {
 	fmt.Fprintf(d, `<path class="rule" d="M%d %dH%d"/>`+"\n", svgMargin, d.y, svgWidth-svgMargin)
 }
 
-func (d *drawing) bar(b bar, value string, left, scale float64) {
-	d.y += rowHeight
-	mid, low, high := d.y-4, left+b.spread.Min*scale, left+b.spread.Max*scale
-	d.text("", svgMargin, d.y, b.label)
-	fmt.Fprintf(d, `<rect class="%s" x="%.1f" y="%d" width="%.1f" height="%d" rx="2"/>`+"\n",
-		b.class, left, mid-barHeight/2, max(1, b.spread.Median*scale), barHeight)
+func (d *drawing) bar(b bar, scale float64) {
+	top := d.y + 5
+	fmt.Fprintf(d, `<rect class="%s" x="%d" y="%d" width="%.1f" height="%d" rx="2"/>`+"\n",
+		b.class, svgMargin, top, max(1, b.spread.Median*scale), barHeight)
 	if b.spread.Runs > 1 {
-		fmt.Fprintf(d, `<path class="whisker" d="M%.1f %dv8m0-4H%.1fm0-4v8"/>`+"\n", low, mid-4, high)
+		fmt.Fprintf(d, `<path class="whisker" d="M%.1f %dv8m0-4H%.1fm0-4v8"/>`+"\n",
+			svgMargin+b.spread.Min*scale, top+barHeight/2-4, svgMargin+b.spread.Max*scale)
 	}
-	d.text("", high+6, d.y, value)
+	d.y = top + barHeight + 1
 }
 
 // write writes the chart as SVG.
@@ -148,9 +143,9 @@ func (c *chart) write(w io.Writer) error {
 		d.paragraph("", g.heading)
 		d.paragraph("head", g.verdict)
 		for _, b := range g.bars {
-			d.bar(b, c.value(b), c.barsLeft(), c.scale(i))
+			d.paragraph("", c.caption(b))
+			d.bar(b, c.scale(i))
 		}
-		d.y += 2
 		d.paragraph("note", g.note)
 	}
 	d.rule()

@@ -27,6 +27,7 @@ type wakeLayout struct {
 type wakeSetup struct {
 	wakeLayout
 	isMapped bool // Phones subscribe through a mapping.
+	isCached bool // The cache keeps all records, so no phone needs Kafka.
 }
 
 // A kafkaLink says what is between the nodes and Kafka.
@@ -48,10 +49,8 @@ type wakeCase struct {
 	isOnEdge  bool
 }
 
-// suitsCentrifugo reports whether the case needs only what Centrifugo has too: the history of single keys.
-func (c wakeCase) suitsCentrifugo() bool {
-	return c.withoutLone() == wakeCase{wakeSetup: wakeSetup{wakeLayout: wakeLayout{each: wakeRecords}}}
-}
+// suitsCentrifugo reports whether the nodes do what Centrifugo does: they keep the history of single keys in memory.
+func (c wakeCase) suitsCentrifugo() bool { return c.isCached }
 
 // sharesProcesses reports whether the nodes of one case can serve the other without a restart.
 func (c wakeCase) sharesProcesses(other wakeCase) bool {
@@ -134,6 +133,7 @@ func wakeScenarios() []Scenario {
 	}
 	const away = ", with Kafka 2 ms away"
 	near := wakeCase{wakeSetup: usual, kafkaLink: kafkaLink{isProxied: true, roundTrip: 2 * time.Millisecond}}
+	cached := wakeSetup{wakeLayout: usual.wakeLayout, isCached: true}
 	popular, secure, edge, mapped := near, near, near, near
 	popular.rooms, secure.isSecure, edge.isOnEdge = popularRooms, true, true
 	mapped.wakeSetup = wakeSetup{wakeLayout: spread, isMapped: true}
@@ -158,6 +158,10 @@ func wakeScenarios() []Scenario {
 			Target{Metric: "lone_ms", AtMost: true, Bound: 100}),
 		wakeScenario("prefix", "16 phones at a time, each with a prefix of 20 keys", usualPhones,
 			wakeCase{wakeSetup: wakeSetup{wakeLayout: spread}}, 1),
+		wakeScenario("cached-lone", "a lone phone resumes, and gets its 20 records from memory", 0,
+			wakeCase{wakeSetup: cached, hasLone: true}, 0),
+		wakeScenario("cached-16", "16 phones at a time resume, and get their 20 records from memory", usualPhones,
+			wakeCase{wakeSetup: cached}, 0),
 	},
 		loneAndCrowds("2ms-phones", away, near, [3]float64{0.3, 2, 3.5}),
 		[]Scenario{wakeScenario("2ms-phones-2000", "2,000 phones at a time resume"+away, 2000, near, 1)},

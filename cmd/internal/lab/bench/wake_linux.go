@@ -68,7 +68,7 @@ func (t *wakeTopic) owner(i int) (name string, n int) {
 	return names[at%len(names)], at / len(names)
 }
 
-// wakeNodes is a cluster that has read a topic, and whose cache no longer has it. Centrifugo keeps it in memory.
+// wakeNodes is a server that has read a topic. Unless its setup is cached, it no longer has the records in memory.
 type wakeNodes struct {
 	*contender
 	env       []string    // The nodes have these variables in every scenario.
@@ -94,10 +94,12 @@ func (n *wakeNodes) closeProxy() {
 	}
 }
 
-// stop ends all nodes, and keeps their data.
+// stop ends all nodes but those that would lose their records, and keeps their data.
 func (d *wakeData) stop() (err error) {
-	for _, n := range d.nodes {
-		err = errors.Join(err, n.stop())
+	for key, n := range d.nodes {
+		if !key.isCached {
+			err = errors.Join(err, n.stop())
+		}
 	}
 	return err
 }
@@ -157,7 +159,7 @@ func (b *bench) prepareWakeNodes(ctx context.Context, s *Scenario) (err error) {
 		if err != nil {
 			return err
 		}
-		if n.cluster != nil {
+		if !s.wake.isCached { // Like Centrifugo, a node with all records is neither restarted nor made to collect garbage.
 			clusters = append(clusters, n)
 		}
 	}
@@ -194,7 +196,8 @@ func releaseMemory(ctx context.Context, clusters []*wakeNodes) error {
 			}
 			rss += u.rss
 		}
-		if steady++; rss < before-noticeable {
+		steady++
+		if rss < before-noticeable {
 			before, steady = rss, 0
 		}
 		if err := mono.Sleep(ctx, step); err != nil {
@@ -285,7 +288,7 @@ func (b *bench) writeWakeTopic(ctx context.Context, layout wakeLayout) (*wakeTop
 	return t, nil
 }
 
-// startWakeNodes starts a cluster, and waits until it has read the topic and its caches are empty again.
+// startWakeNodes starts a server, and waits until it has read the topic and its cache has all or none of it.
 func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSetup, topic *wakeTopic) (_ *wakeNodes, err error) {
 	n := &wakeNodes{contender: &contender{tidewire: &tidewire{}}, phones: &phones{topic: topic, setup: setup}}
 	defer func() {
@@ -299,6 +302,10 @@ func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSet
 		return n, n.fillCentrifugo(ctx, b, topic)
 	}
 	env := []string{wakeCacheTTL}
+	if setup.isCached {
+		const spare = 64 << 20
+		env = []string{"TIDEWIRE_CACHE_TTL=24h", fmt.Sprint("TIDEWIRE_CACHE_BYTES=", 2*topic.records()*(topic.size+MinSize)+spare)}
+	}
 	if setup.isMapped {
 		env = append(env, "TIDEWIRE_SUBJECTS="+mappedTopic+"="+topic.topic+":${value.to}")
 	}
@@ -380,19 +387,24 @@ func (n *wakeNodes) awaitReady(ctx context.Context) error {
 		err = n.edges.WaitReady(ctx)
 	}
 	if err == nil {
-		err = n.awaitEmptyCache(ctx, n.front())
+		err = n.awaitCache(ctx, n.front())
 	}
 	return err
 }
 
-func (n *wakeNodes) awaitEmptyCache(ctx context.Context, node *rig.Node) error {
+// awaitCache waits until the cache has as many records as the setup says.
+func (n *wakeNodes) awaitCache(ctx context.Context, node *rig.Node) error {
+	want := 0
+	if n.phones.setup.isCached {
+		want = n.phones.topic.records()
+	}
 	ctx, cancel := rig.WithStuckTimeout(ctx)
 	defer cancel()
 	return wait.Poll(ctx, func() error {
 		m, err := n.metrics(node.Admin)
 		records, isKnown := m["tidewire_cache_records"]
-		if err == nil && (!isKnown || records > 0) {
-			return fmt.Errorf("%s does not report an empty cache: it has %.0f records", node.Name, records)
+		if err == nil && (!isKnown || int(records) != want) {
+			return fmt.Errorf("%s reports %.0f records in its cache, not %d", node.Name, records, want)
 		}
 		return err
 	})
@@ -499,7 +511,7 @@ func (n *wakeNodes) measureCrowd(ctx context.Context, s *Scenario, atATime int, 
 	}
 	n.noteTraffic(v, "each", len(waits))
 	switch {
-	case s.wake.isProxied:
+	case s.wake.isProxied, s.wake.isCached:
 	case s.Clients == usualPhones:
 		n.usualRate = rate
 	case n.usualRate > 0:

@@ -78,7 +78,7 @@ func TestServersOfScenarios(t *testing.T) {
 			if strings.HasPrefix(s.Name, "wake-dense-") {
 				want = []string{ServerTidewire, ServerOld}
 			}
-			if slices.Contains([]string{"wake-lone", "wake-16", "wake-200", "wake-600", "wake-2000"}, s.Name) {
+			if strings.HasPrefix(s.Name, "wake-cached-") {
 				want = []string{ServerTidewire, ServerCentrifugo, ServerPrevious}
 			}
 			if got := s.possible(&o); !slices.Equal(got, want) {
