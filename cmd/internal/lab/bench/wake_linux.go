@@ -138,7 +138,7 @@ func (b *bench) wake(ctx context.Context, s *Scenario, server string) (_ map[str
 		d.due = slices.DeleteFunc(d.due, func(due string) bool { return due == server })
 		err = errors.Join(b.measurePhones(ctx, s, server, d.nodes[key], v), d.nodes[key].died())
 	}
-	if err != nil {
+	if err != nil || key.isUnread {
 		d.drop(key)
 		d.last = nil
 	}

@@ -82,6 +82,10 @@ func (p *phones) prepare(ctx context.Context, addr string, rooms int, warmup tim
 			p.vector = subbed.At
 			return true, err
 		})
+		if err == nil && p.setup.isCached && !p.setup.isUnread {
+			// A node encodes records for their first reader, who is usually a client that was connected when they came.
+			err = p.readTopic(ctx, func() {})
+		}
 		if err != nil {
 			return err
 		}
@@ -211,6 +215,19 @@ func (p *phones) lone(ctx context.Context, window time.Duration) (waits []float6
 	}
 }
 
+// readTopic reads the whole topic, and calls onRecord for each record.
+func (p *phones) readTopic(ctx context.Context, onRecord func()) error {
+	sub := map[string]any{"subject": p.subject("*"), "resume": p.vector}
+	return p.subscribe(ctx, sub, func(frame []byte) (bool, error) {
+		if bytes.HasPrefix(frame, []byte(`{"op":"msg"`)) {
+			onRecord()
+		} else if isGap(frame) {
+			return false, fmt.Errorf("it has a gap: %.200s", frame)
+		}
+		return bytes.HasPrefix(frame, []byte(`{"op":"live"`)), nil
+	})
+}
+
 // loneBesideReader is like lone, while another client reads the whole topic again and again.
 func (p *phones) loneBesideReader(ctx context.Context, window time.Duration) ([]float64, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -219,18 +236,10 @@ func (p *phones) loneBesideReader(ctx context.Context, window time.Duration) ([]
 	defer cancel(nil)
 	reading := make(chan struct{})
 	noteReading := sync.OnceFunc(func() { close(reading) })
-	handle := func(frame []byte) (bool, error) {
-		if bytes.HasPrefix(frame, []byte(`{"op":"msg"`)) {
-			noteReading()
-		} else if isGap(frame) {
-			return false, fmt.Errorf("it has a gap: %.200s", frame)
-		}
-		return bytes.HasPrefix(frame, []byte(`{"op":"live"`)), nil
-	}
 	reader.Go(func() {
 		var err error
 		for err == nil {
-			err = p.subscribe(ctx, map[string]any{"subject": p.subject("*"), "resume": p.vector}, handle)
+			err = p.readTopic(ctx, noteReading)
 		}
 		cancel(err)
 	})
