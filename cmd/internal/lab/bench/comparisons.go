@@ -26,7 +26,7 @@ type panel struct {
 
 var comparisons = []comparison{
 	{
-		file: "throughput.svg", title: "Catching up and throughput (more is better)",
+		file: "throughput.svg", title: "Throughput (more is better)",
 		panels: []panel{
 			{"wake-cached-16", "phones_s", 1, ServerCentrifugo, "Phones that catch up each second, and memory", missedRecords},
 			{"fanout-max", "rate", 1, ServerCentrifugo, "One server: deliveries/s to 1,000 clients", recordsOfFanout},
@@ -158,7 +158,7 @@ func (p panel) group(r *Report) (g barGroup, isBusy bool, _ error) {
 	// These runs are not in pairs, so each must beat all of the other server's.
 	a, b := third.spread, theirs.spread
 	unpaired := Spread{Min: a.Min / b.Max, Median: a.Median / b.Median, Max: a.Max / b.Min}
-	g.verdict = fmt.Sprintf("Tidewire is %s, and from Kafka %s", verdict, standing(unpaired, f.Metric))
+	g.verdict = fmt.Sprintf("From its cache, Tidewire is %s. From Kafka it is %s.", verdict, standing(unpaired, f.Metric))
 	g.bars = []bar{theirs, ours, third}
 	return g, isBusy || fetched.Busy[ServerTidewire], nil
 }
@@ -240,8 +240,8 @@ func recordsOfFanout(r *Report, p panel) string {
 
 func missedRecords(r *Report, _ panel) string {
 	records, _ := strconv.ParseInt(r.Settings["records of wake"], 10, 64) // The bench has written this number.
-	return fmt.Sprintf("A phone has missed %d of %s records of 512\u00a0bytes. Tidewire has them in memory only with a "+
-		"large cache. Kafka's memory is not counted.", wakeRecords, thousands(records))
+	return fmt.Sprintf("A phone has missed %d of %s records of 512\u00a0bytes. Tidewire's cache is enlarged for them, "+
+		"and a client has read them before. For the third bar Kafka needs the same cores, and its memory is not counted.", wakeRecords, thousands(records))
 }
 
 func sharedRedis(*Report, panel) string {

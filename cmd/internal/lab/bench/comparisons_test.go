@@ -63,9 +63,9 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 		file, want string
 	}{
 		{[]float64{20, 40, 30}, "throughput.svg", "clients Tidewire is ahead Tidewire: 30 (20–40) Centrifugo: 10"},
-		{[]float64{20, 40, 30}, "throughput.svg", "Tidewire is ahead, and from Kafka behind Centrifugo, in memory: 10, memory not measured " +
+		{[]float64{20, 40, 30}, "throughput.svg", "Tidewire is ahead. From Kafka it is behind. Centrifugo, in memory: 10, memory not measured " +
 			"Tidewire, in memory: 30 (20–40), memory not measured Tidewire, Kafka 2 ms away: 3.0 (2.0–4.0), 0.21 GB"},
-		{[]float64{90, 200, 200}, "throughput.svg", "Tidewire is ahead, and from Kafka not clearly different"},
+		{[]float64{90, 200, 200}, "throughput.svg", "Tidewire is ahead. From Kafka it is not clearly different."},
 		{[]float64{20, 40, 30}, "throughput.svg", "Three servers: 512-byte records/s from Kafka Tidewire is ahead Tidewire: 90 (60–120) Centrifugo: 10"},
 		{[]float64{20, 40, 30}, "reads.svg", "rows, ms Tidewire is behind Tidewire: 30 (20–40) PostgreSQL: 10"},
 		{[]float64{20, 40, 30}, "latency.svg", "p99, ms † Tidewire is behind"},

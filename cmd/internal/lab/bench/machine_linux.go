@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"debug/buildinfo"
 	"fmt"
 	"os"
 	"os/exec"
@@ -35,6 +36,9 @@ func (b *bench) machine() {
 	m["Tidewire"] = ask(b.o.Tidewire, "version")
 	if b.o.Centrifugo != "" {
 		m["Centrifugo"] = ask(b.o.Centrifugo, "version")
+		if info, err := buildinfo.ReadFile(b.o.Centrifugo); err == nil { // After go install, only the module has the version.
+			m["Centrifugo"] = strings.Replace(m["Centrifugo"], "v0.0.0", info.Main.Version, 1)
+		}
 	}
 	if _, err := exec.LookPath(redisProgram); err == nil {
 		m["Redis"] = ask(redisProgram, "--version")

@@ -78,7 +78,7 @@ func TestServersOfScenarios(t *testing.T) {
 			if strings.HasPrefix(s.Name, "wake-dense-") {
 				want = []string{ServerTidewire, ServerOld}
 			}
-			if strings.HasPrefix(s.Name, "wake-cached-") {
+			if s.Name == "wake-cached-lone" || s.Name == "wake-cached-16" {
 				want = []string{ServerTidewire, ServerCentrifugo, ServerPrevious}
 			}
 			if got := s.possible(&o); !slices.Equal(got, want) {
