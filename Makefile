@@ -326,10 +326,10 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 
 VERSION = github.com/tidewire/tidewire/cmd/internal/version.release
 
-# The commits from which scenarios upgrade. OLD is the last release, 0.11.0. OLDEST is 0.1.0, and RELEASES are 0.5.0, 0.6.0
+# The commits from which scenarios upgrade. OLD is the last release, 0.12.0. OLDEST is 0.1.0, and RELEASES are 0.5.0, 0.6.0
 # and 0.10.0, as scenarios_change.go names them. A SLICE needs only OLD.
 # `.ci/run` tests the phone clients that differ from OLD.
-OLD ?= a9cf2de5
+OLD ?= 6b83ff7c
 OLDEST = 1add8f4dbd05
 RELEASES = deec826a 39467066 6e3ac9b6
 .PHONY: old

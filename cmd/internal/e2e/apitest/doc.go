@@ -1,7 +1,7 @@
 // Package apitest checks that Go programs that import clients/go or its tidewiretest from a release still compile.
 // The manual shows no other package, so the server's names change freely.
 //
-// testdata/released.txt lists what the releases from 0.3.0 to 0.11.0 export there, one fact in a
+// testdata/released.txt lists what the releases from 0.3.0 to 0.12.0 export there, one fact in a
 // line. Lines are only ever added. After each release, add its facts from the repository's root:
 //
 //	source=$(mktemp -d)
