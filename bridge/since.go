@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/internal/replica"
-	"github.com/tidewire/tidewire/bridge/internal/state"
 	"github.com/tidewire/tidewire/bridge/internal/timesearch"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/waitctx"
@@ -30,12 +29,7 @@ func (b *Bridge) resolveTime(ctx context.Context, tp TopicPartition, since int64
 	if err != nil {
 		return port.TimeStart{}, err
 	}
-	start, err := b.replica.ResolveTime(ctx, p, since)
-	unindexed := state.UnindexedTo(p)
-	if unindexed.After(start.TombstonesAfter) {
-		start.TombstonesAfter = unindexed
-	}
-	return start, err
+	return b.replica.ResolveTime(ctx, p, since)
 }
 
 // HasReadSince reports whether the cluster reads all records that were written to a partition from a time on, in unix

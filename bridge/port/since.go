@@ -22,8 +22,4 @@ type TimeStart struct {
 	NeedsMaxSince bool
 	// IsUnread means that After precedes the first record that the cluster has read.
 	IsUnread bool
-	// DerivesTombstones is set for a mapping with state. Kafka lacks the tombstones of the rows that leave its subjects,
-	// and the cache has only those after TombstonesAfter.
-	DerivesTombstones bool
-	TombstonesAfter   Position
 }

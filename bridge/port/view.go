@@ -15,7 +15,8 @@ type TopicView struct {
 	// Strays: Kafka has records from before the cluster's start outside their keys' partitions, as
 	// in a topic that grew then. Only readers of the state get such old records.
 	Strays bool
-	// DerivesTombstones is set for a mapping with state, because Kafka lacks the tombstones of rows that leave it.
+	// DerivesTombstones is set for a mapping with +state, because Kafka lacks the tombstones of rows that leave it.
+	// Without State, the node cannot derive them.
 	DerivesTombstones bool
 	// Sorted is zero unless the topic is a mapping that sorts by fields.
 	Sorted SortedKeys

@@ -63,10 +63,11 @@ func needsMerge(op *protocol.Op, o *past.Opening) bool {
 func (s *Subscriber) startKeyMerge(op *protocol.Op, cursors []*cursor, o *Opening) {
 	m := &keyMerge{s: s, op: protocol.Op{Subject: op.Subject, Filter: op.Filter, Left: op.Left}}
 	for i, c := range cursors {
+		start := past.Start{TombstoneGapTo: o.found.Starts[i].TombstoneGapTo}
 		if o.found.Starts[i].From == past.FromReplay {
-			m.replays = append(m.replays, s.newCountedReplay(c, past.Start{}))
+			m.replays = append(m.replays, s.newCountedReplay(c, start))
 		} else {
-			m.replays = append(m.replays, s.newReplay(c, past.Start{}))
+			m.replays = append(m.replays, s.newReplay(c, start))
 		}
 		m.replays[i].merge = m
 	}
@@ -137,11 +138,13 @@ func (m *keyMerge) readPage() (*past.Merged, error) {
 		op.Filter = nil
 	}
 	var partitions []int32
+	var tombstoneGapsTo []bridge.Position
 	for _, r := range m.replays {
 		partitions = append(partitions, r.tp.Partition)
+		tombstoneGapsTo = append(tombstoneGapsTo, r.tombstoneGapTo)
 		op.Resume = append(op.Resume, protocol.PartitionPosition{Partition: r.tp.Partition, Position: r.at})
 	}
-	return m.s.svc.past.Merge(first.ctx, first.who, &op, partitions)
+	return m.s.svc.past.Merge(first.ctx, first.who, &op, partitions, tombstoneGapsTo)
 }
 
 // send returns when the client's socket has taken a page. One replay buffers the frames of all partitions, which keeps

@@ -48,7 +48,6 @@ func (b *Replica) ResolveTime(ctx context.Context, p *Partition, since int64) (p
 			return true
 		}
 		start.After, start.Head = l.BeforeAny(offset), l.Head()
-		start.DerivesTombstones, start.TombstonesAfter = p.MappedWithState(), p.fill.head
 		return l.Next() >= offset
 	})
 	if hasChanged {

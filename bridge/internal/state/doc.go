@@ -155,7 +155,7 @@
 //	               watch, missed_tombstones, schemas
 //	live records   tap, recent, index; packages keyindex and keytree: the data structures of an index
 //	disk store     write, save, store, manifest; package rowfile: the format on disk
-//	resumes        resync, invalidation, settings, revision, decoder_revision
+//	resumes        resync, invalidation, settings, revision, decoder_revision; tombstones: for readers without state
 //	permissions    permissions, freshness, unreadable, kinds
 //	readers        query, list, read, prefetch, rows, fetch, page; peers: for edges; status, unmapped: for operators
 //

@@ -132,10 +132,6 @@ func (g *generation) scanFile(ctx context.Context, p *partition, f *rowfile.File
 		g.syncedAt.Store(&m.SyncedAtSave)
 		return nil
 	}
-	// Disk compaction leaves offset gaps among old rows, just as Kafka's log compaction does.
-	if from == 0 || m.HasOffsetGaps {
-		g.offsetGaps.Store(p.TP.Partition, true)
-	}
 
 	permit := limiter.Permit{Of: g.svc.scanPermits}
 	defer permit.Release()
@@ -145,7 +141,16 @@ func (g *generation) scanFile(ctx context.Context, p *partition, f *rowfile.File
 	add := func(records []port.Record, next port.Offset) {
 		g.addHistorical(ctx, p, &rowfile.Batch{Partition: p.TP.Partition, To: part.Checkpoint, Records: records}, next)
 	}
+	// Disk compaction leaves offset gaps among old rows, just as Kafka's log compaction does. They count also if the
+	// scan fails, because the indexes keep what it has added.
+	missingRows := part.Next - from
+	defer func() {
+		if missingRows > 0 && (from == 0 || m.HasOffsetGaps) {
+			g.offsetGaps.Store(p.TP.Partition, true)
+		}
+	}()
 	err := f.Scan(p.TP.Partition, from, func(records []port.Record) error {
+		missingRows -= port.Offset(len(records))
 		if len(records) > 0 {
 			add(records, records[len(records)-1].Offset+1)
 		}

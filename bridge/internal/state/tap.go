@@ -116,12 +116,6 @@ func (p *partition) Move(plain []port.Record, at []port.Position, to replica.Rek
 	return p.index.addMapped(p, plain, at, to)
 }
 
-// UnindexedTo returns the position up to which a mapped partition's cache may lack tombstones, because its index was not built.
-func UnindexedTo(p *replica.Partition) (at port.Position) {
-	p.View(func(*ledger.Ledger) { at = tapOf(p).unindexedTo })
-	return at
-}
-
 // Dropped implements replica.Tap.
 func (p *partition) Dropped(records []port.Record) { p.index.addMappedUncached(p, records) }
 

@@ -43,7 +43,7 @@ func startTable(t *testing.T) *aCluster {
 	return c
 }
 
-func TestSinceHasAMappingsTombstonesOrWarns(t *testing.T) {
+func TestSinceHasAMappingsTombstones(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
 		c := startTable(t)
@@ -75,14 +75,14 @@ func TestSinceHasAMappingsTombstonesOrWarns(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		c.waitEvicted("rows", "mine")
-		check("evicted", "/mine/anna/*", 3, true)
+		check("evicted", "/mine/anna/*", 5, false)
 		check("evicted", "/rows/*", 5, false)
 
 		c.nodes[0].cfg.CacheTTL = time.Hour // The node fills its cache with the records again.
 		c.kill(0)
 		c.start(0)
 		c.waitReady()
-		check("restarted", "/mine/anna/*", 3, true)
+		check("restarted", "/mine/anna/*", 5, false)
 	})
 }
 

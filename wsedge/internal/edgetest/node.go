@@ -207,6 +207,16 @@ func (*Node) ResolveTime(context.Context, bridge.TopicPartition, int64) (port.Ti
 	return port.TimeStart{}, errors.ErrUnsupported
 }
 
+// Tombstones fails, because the node has no mappings.
+func (*Node) Tombstones(context.Context, port.TombstoneQuery) (port.Tombstones, error) {
+	return port.Tombstones{}, errors.ErrUnsupported
+}
+
+// MissingTombstones fails, because the node has no mappings.
+func (*Node) MissingTombstones(context.Context, port.TombstoneQuery) (bridge.Position, error) {
+	return bridge.Position{}, errors.ErrUnsupported
+}
+
 // Earlier answers as a node without an index of keys.
 func (*Node) Earlier(_ context.Context, _ bridge.TopicPartition, _ []byte, at bridge.Position, _ int) (port.Earlier, error) {
 	if at.Seqno == 0 {

@@ -11,6 +11,8 @@
 //   - [Service.Merge] for a key that may be in several partitions;
 //   - a [LogReader] otherwise.
 //
+// The last two also get the tombstones that a mapping with state has derived, from that state: see tombstones.go.
+//
 // # Shared fetches
 //
 // A LogReader takes the batch that continues its position. Readers share what was fetched in the last five seconds.

@@ -49,7 +49,7 @@ func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view brid
 		if oe != nil {
 			return nil, oe
 		}
-		c := &historyCollector{svc: svc, who: who, op: op, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
+		c := &historyCollector{svc: svc, who: who, op: op, view: view, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
 		err := c.readAll(ctx, found, 1) // Each partition that is being read may take maxTimedHistoryBytes.
 		// Nothing has been sent yet, so the history can simply start again.
 		if (errors.Is(err, errNewEpoch) || errors.Is(err, ErrNotYet)) && mono.Sleep(ctx, historyRetry) == nil {
@@ -83,10 +83,14 @@ type Gap struct {
 }
 
 // Merge returns the next page after op.Resume for a subscription that catches up. The caller limits how many run at once.
-func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op, partitions []int32) (*Merged, error) {
+// tombstoneGapsTo has each partition's Start.TombstoneGapTo.
+func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op, partitions []int32, tombstoneGapsTo []bridge.Position) (*Merged, error) {
 	starts, err := svc.resumeHistory(ctx, op, partitions)
 	if err != nil {
 		return nil, err
+	}
+	for i := range starts {
+		starts[i].tombstoneGapTo = tombstoneGapsTo[i]
 	}
 	c := &historyCollector{svc: svc, who: who, op: op, limit: mergePageBytes, maxBytes: mergePageBytes, isMerge: true}
 	c.sharesFrames = !slices.ContainsFunc(starts, func(s timeStart) bool { return s.Replay.Verdict != bridge.FromCache })
@@ -147,6 +151,7 @@ type historyCollector struct {
 	svc      *Service
 	who      rights.User
 	op       *protocol.Op
+	view     bridge.TopicView // It is zero for Merge, whose tombstones Locate has checked.
 	limit    int
 	maxBytes int
 	// isMerge is set for Merge. It has its subscriber's limits instead of the permits for histories, with which a
@@ -213,6 +218,9 @@ func (c *historyCollector) readPartition(ctx context.Context, part int, start ti
 	if !start.Head.After(start.Replay.At) || !start.Head.After(start.After) {
 		return nil
 	}
+	if err := c.checkTombstones(ctx, part, &start); err != nil {
+		return err
+	}
 	p := &partitionHistory{next: Record{Part: part}, began: time.Now().UnixMilli()}
 	c.mu.Lock()
 	p.records, c.spare = c.spare, nil
@@ -229,7 +237,6 @@ func (c *historyCollector) readPartition(ctx context.Context, part int, start ti
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	warnOfTombstones(c.op, start, isCached)
 	c.records = mergeRecords(c.records, p.records)
 	c.trim()
 	clear(p.records)
@@ -285,6 +292,7 @@ func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *c
 	reader := c.svc.NewLogReader(c.who, log, &c.op.Subject)
 	defer reader.Close()
 	reader.needs, reader.readAhead = c.expectedRecords(p, 0), min(maxReadAhead, c.limit+1)
+	reader.InsertTombstones(start.tombstoneGapTo)
 	reader.Seek(start.After, &start.Replay, start.resolvedIn)
 	var frame []byte
 	collect := func(batch bridge.Replayed) (bridge.Position, error) {
@@ -321,6 +329,10 @@ func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *c
 			return err
 		}
 		err := reader.Read(ctx, collect)
+		if errors.Is(err, ErrTombstoneGap) {
+			c.noteGap(p.next.Part, cache.Gap{At: reader.at, Reason: bridge.ReasonEvicted})
+			continue
+		}
 		if !errors.Is(err, ErrPaused) {
 			return err
 		}

@@ -176,7 +176,7 @@ func (s *keySearch) run(ctx context.Context, view bridge.TopicView) error {
 	if err := s.openTails(ctx, view); err != nil {
 		return err
 	}
-	if view.DerivesTombstones {
+	if view.DerivesTombstones && view.State {
 		if err := s.stopIfRowHasLeft(ctx, view); err != nil {
 			return err
 		}

@@ -29,6 +29,8 @@ type Start struct {
 	List      List               // for FromReplay with state
 
 	ResolvedIn bridge.Epoch // How was resolved in this epoch; see HeadEpoch.
+	// TombstoneGapTo is zero unless the Opening tells the client that tombstones up to that position may be missing.
+	TombstoneGapTo bridge.Position
 }
 
 // A StartKind says where a subscription gets its first record.
@@ -73,8 +75,14 @@ func (svc *Service) Locate(ctx context.Context, op *protocol.Op) (*Opening, *pro
 		open = svc.openLast
 	}
 	o, oe := open(ctx, op, view)
+	if oe == nil {
+		oe = svc.checkTombstones(ctx, op, view, o)
+	}
 	if oe != nil {
 		return nil, oe
+	}
+	if op.Strict && !op.State && o.Gap != "" {
+		return nil, &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "records after this position are missing: load the state again"}
 	}
 	o.View = view
 	return o, nil
@@ -193,9 +201,6 @@ func (svc *Service) open(ctx context.Context, op *protocol.Op, view bridge.Topic
 	}
 	if o.Gap == "" && slices.ContainsFunc(positions, func(r resolved) bool { return r.skipsOlder }) {
 		o.Gap = bridge.ReasonUnknownEpoch
-	}
-	if op.Strict && o.Gap != "" {
-		return nil, &protocol.Error{Code: protocol.CodeUnrecoverable, Message: "records after this position are missing: load the state again"}
 	}
 	return o, nil
 }

@@ -45,6 +45,8 @@ type LogReader struct {
 	fetches int                                            // This counts the fetches whose batches the reader has taken.
 	emit    func(bridge.Replayed) (bridge.Position, error) // that of the current call of read
 
+	tombstones *tombstoneInserter // It is nil unless the reader needs tombstones that Kafka lacks.
+
 	own        *subjectReads   // It is nil until the reader has had candidates in its epoch.
 	fetch      *ownFetch       // The reader goes through this one's batches, unless it is nil.
 	requested  bridge.Position // The reader has read ahead up to here.
@@ -107,6 +109,9 @@ func (r *LogReader) Seek(at bridge.Position, how *bridge.Resolution, epoch bridg
 		at = how.At
 	}
 	r.ahead, r.fetch, r.requested = port.Candidates{}, nil, bridge.Position{}
+	if r.tombstones != nil {
+		r.tombstones = &tombstoneInserter{gapTo: r.tombstones.gapTo}
+	}
 	r.epoch, r.at, r.offset, r.end = epoch, at, how.Offset, r.cacheStart()
 	if r.end == 0 && at.Epoch == 0 {
 		// No record has come since the cluster's first start, so nothing says how many there are before it.
@@ -142,8 +147,15 @@ func (r *LogReader) Close() {
 // Read calls emit with consecutive batches, which have at least the records of the subject, until emit returns an error.
 // For bridge.ErrStop it returns nil. emit must neither wait nor change the records. It may return ErrPaused with the
 // position up to which it has taken them, and the next call of read then continues there. Another goroutine may call emit
-// while read waits.
+// while read waits. After InsertTombstones, Read may also return ErrTombstoneGap.
 func (r *LogReader) Read(ctx context.Context, emit func(bridge.Replayed) (bridge.Position, error)) error {
+	if r.tombstones != nil {
+		return r.readWithTombstones(ctx, emit)
+	}
+	return r.read(ctx, emit)
+}
+
+func (r *LogReader) read(ctx context.Context, emit func(bridge.Replayed) (bridge.Position, error)) error {
 	defer r.cpu.Release()
 	defer func() { r.fetch = nil }() // No limit would account for its memory while the reader waits for its client.
 	r.emit = emit

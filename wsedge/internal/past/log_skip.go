@@ -79,7 +79,12 @@ func (r *LogReader) skip() error {
 	if !next.Before.After(r.at) {
 		return nil
 	}
-	r.at, r.offset = next.Before, next.Offset
-	_, err := r.emit(bridge.Replayed{At: r.at})
+	reached, err := r.emit(bridge.Replayed{At: next.Before})
+	switch {
+	case err == nil || !next.Before.After(reached):
+		r.at, r.offset = next.Before, next.Offset
+	case reached.After(r.at): // The reader has paused among the tombstones that lie before the candidate.
+		r.at = reached
+	}
 	return err
 }

@@ -103,6 +103,10 @@ type Backend interface {
 	// State finds the newest record of each key that a query selects, without reading them.
 	State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error)
 	Pager
+	// Tombstones returns the next tombstones of a mapping with state, which Replay lacks.
+	Tombstones(ctx context.Context, q port.TombstoneQuery) (port.Tombstones, error)
+	// MissingTombstones returns up to which position a reader may miss such tombstones, or zero if it gets all.
+	MissingTombstones(ctx context.Context, q port.TombstoneQuery) (to bridge.Position, err error)
 	// BeforeGrowth returns the original partitions to which the growth of a topic may have moved a key, each with a
 	// position before the key's first record there.
 	BeforeGrowth(topic string, key []byte) map[int32]bridge.Position

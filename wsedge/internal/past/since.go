@@ -23,6 +23,8 @@ type timeStart struct {
 	partition  int32
 	resolvedIn bridge.Epoch // see HeadEpoch
 	skipsOlder bool         // see resolved
+
+	tombstoneGapTo bridge.Position // See Start.TombstoneGapTo.
 }
 
 const (
@@ -61,19 +63,10 @@ func (svc *Service) openSince(ctx context.Context, op *protocol.Op, view bridge.
 			how = nil // The replay then resolves the position itself, and reports the gap.
 		}
 		st.seek(st.Pos, how)
-		warnOfTombstones(op, found[i], st.From == FromIndex)
 		st.skipQuiet(&op.Subject)
 		o.Starts = append(o.Starts, st)
 	}
 	return o, nil
-}
-
-// warnOfTombstones adds a warning if a reader may not learn of rows that have left the subject.
-func warnOfTombstones(op *protocol.Op, start timeStart, isCached bool) {
-	hasAll := isCached && !start.TombstonesAfter.After(start.After)
-	if start.DerivesTombstones && start.Head.After(start.After) && !hasAll {
-		op.Warnings.Add("Deletions and moves of rows may be missing, because the node knows only the recent ones of a mapping: for the current rows, use state instead of since.")
-	}
 }
 
 // resolveTime finds the op's StartTime in each partition that may have records of its subject. It adds a warning to the
