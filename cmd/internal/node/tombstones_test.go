@@ -108,7 +108,8 @@ func TestAResumeGetsTheTombstonesOfAMapping(t *testing.T) {
 				var created, changed []*kafkatest.Record
 				frames := 0
 				for i := range orders {
-					created = append(created, anOrder(fmt.Sprint(i), "anna"))
+					// All of Cleo's orders leave, so her reader skips Kafka's log with the key index.
+					created = append(created, anOrder(fmt.Sprint(i), []string{"anna", "anna", "anna", "cleo", "cleo", "anna"}[i%6]))
 					changed = append(changed, anOrder(fmt.Sprint(i), []string{"", "ben", "anna"}[i%3]))
 					frames += []int{1, 2, 1}[i%3]
 				}
@@ -126,7 +127,7 @@ func TestAResumeGetsTheTombstonesOfAMapping(t *testing.T) {
 				_ = witness.c.CloseNow()
 				s.waitEvicted("orders", "mine")
 
-				for _, subject := range []string{"/mine/*", "/mine/anna/*", "/mine/ben/*", "/mine/anna/0", "/mine/anna/1", "/mine/anna/2", "/mine/nobody/0"} {
+				for _, subject := range []string{"/mine/*", "/mine/anna/*", "/mine/ben/*", "/mine/cleo/*", "/mine/anna/0", "/mine/anna/1", "/mine/anna/2", "/mine/nobody/0"} {
 					prefix, isPattern := strings.CutSuffix(subject, "*")
 					want := describeRecords(slices.DeleteFunc(slices.Clone(all), func(m *frame) bool {
 						return m.Subject != subject && !(isPattern && strings.HasPrefix(m.Subject, prefix))
