@@ -53,7 +53,7 @@ type Config struct {
 	Heartbeat     time.Duration // TIDEWIRE_HEARTBEAT, default 25 s
 	MaxFrameBytes int64         // TIDEWIRE_MAX_FRAME_BYTES, default 1 MiB
 	Hosts         httpapi.Hosts // TIDEWIRE_HOSTS: names that the port answers to; default any
-	// IsLocalOnly refuses requests that a proxy forwards from other machines. It is for a port on loopback.
+	// IsLocalOnly refuses requests that a proxy forwards from other machines. It is for a port without a login.
 	IsLocalOnly bool
 	// AllowedOrigins (TIDEWIRE_ALLOWED_ORIGINS) are hosts or origins, which may contain *. Default:
 	// the same host.

@@ -17,15 +17,23 @@ var clientHeaders = map[string]bool{
 }
 
 // ForwardedFromElsewhere reports whether a proxy has forwarded a request without showing that its client is on this
-// machine. It is for a port on loopback. The proxy need not be trusted, because a false header can only get the request
-// refused. So every entry counts: a client can put a loopback address before the one that its proxy adds.
+// machine. It is for a port without a login.
 func (d *Door) ForwardedFromElsewhere(r *http.Request) bool {
-	// A request that the door has already refused has no address, and keeps its own error.
-	if d.cfg.Limits.ProxyProtocol && r.RemoteAddr != "" && !isLoopbackClient(r.RemoteAddr) {
+	if r.RemoteAddr == "" { // A request that the door has already refused has no address, and keeps its own error.
+		return HasRemoteClient(r.Header, true)
+	}
+	if d.cfg.Limits.ProxyProtocol && !isLoopbackClient(r.RemoteAddr) {
 		return true
 	}
+	return HasRemoteClient(r.Header, d.cfg.Limits.Trusted(limits.AddressIn(r.RemoteAddr)))
+}
+
+// HasRemoteClient reports whether the headers of a request show a proxy whose client may be on another machine. Only a
+// trusted proxy can say that its client is on loopback, because another one may pass on a header that the client wrote.
+// Every entry counts even then: a client can put a loopback address before the one that its proxy adds.
+func HasRemoteClient(header http.Header, isFromTrustedProxy bool) bool {
 	var isForwarded, namesClient bool
-	for name, values := range r.Header {
+	for name, values := range header {
 		var clients []string
 		switch name = strings.ReplaceAll(strings.ToLower(name), "_", "-"); {
 		case clientHeaders[name]:
@@ -36,7 +44,7 @@ func (d *Door) ForwardedFromElsewhere(r *http.Request) bool {
 			isForwarded = true
 		}
 		for _, client := range clients {
-			if !isLoopbackClient(client) {
+			if !isFromTrustedProxy || !isLoopbackClient(client) {
 				return true
 			}
 			namesClient = true

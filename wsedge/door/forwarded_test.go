@@ -3,13 +3,14 @@ package door
 import (
 	"bufio"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
-// A request is local only if it shows no proxy, or if every client that it names is on loopback.
+// A request is local only if it shows no proxy, or if it comes from a trusted proxy and names only loopback clients.
 func TestForwardedFromElsewhere(t *testing.T) {
 	isRefused := func(headers, remote string, hasProxyProtocol bool) bool {
 		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader("GET / HTTP/1.1\n" + headers + "\n\n")))
@@ -17,7 +18,8 @@ func TestForwardedFromElsewhere(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.RemoteAddr = remote
-		d := Door{cfg: Config{Limits: &limits.State{Limits: &limits.Limits{ProxyProtocol: hasProxyProtocol}}}}
+		trusted := []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32"), netip.MustParsePrefix("::1/128")}
+		d := Door{cfg: Config{Limits: &limits.State{Limits: &limits.Limits{ProxyProtocol: hasProxyProtocol, TrustedProxies: trusted}}}}
 		return d.ForwardedFromElsewhere(r)
 	}
 	for want, all := range map[bool][]string{
@@ -39,6 +41,9 @@ func TestForwardedFromElsewhere(t *testing.T) {
 		for _, headers := range all {
 			if got := isRefused(headers, "127.0.0.1:5000", false); got != want {
 				t.Errorf("%q is refused: %v", headers, got)
+			}
+			if got := isRefused(headers, "127.0.0.2:5000", false); got != (headers != "Accept: */*") {
+				t.Errorf("%q from a proxy that is not trusted is refused: %v", headers, got)
 			}
 		}
 	}

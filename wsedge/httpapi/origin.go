@@ -128,7 +128,8 @@ func withCookies(r *http.Request) bool {
 
 // forwardedRefusal is the message for a request for which refusesForwarded is true.
 const forwardedRefusal = "this node has no login, so a proxy may forward only clients that it names as local: " +
-	"require tokens with TIDEWIRE_AUTH=jwt, or open the topics to everybody who reaches the proxy with TIDEWIRE_AUTH=none"
+	"require tokens with TIDEWIRE_AUTH=jwt, or open the topics to everybody who reaches the proxy with TIDEWIRE_AUTH=none. " +
+	"A proxy that only this machine can reach must be in TIDEWIRE_TRUSTED_PROXIES, and send X-Forwarded-For"
 
 // refusesForwarded reports whether a request may come from another machine to a port that is not for those. The
 // console's live view comes through the admin port, which has its own login.
