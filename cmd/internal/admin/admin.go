@@ -91,7 +91,7 @@ func (a *API) handler(cas *certs.CAs) http.Handler {
 	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	guard := newGuard(&a.Config.Admin)
-	guard.cas, guard.log = cas, a.component("admin")
+	guard.cas, guard.log, guard.limits = cas, a.component("admin"), a.Config.Limits
 	mux.HandleFunc("POST /console/login", guard.login)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		if why := a.NotReady(); len(why) > 0 {

@@ -20,6 +20,8 @@ import (
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/secret"
+	"github.com/tidewire/tidewire/wsedge/door"
+	"github.com/tidewire/tidewire/wsedge/limits"
 )
 
 // guard only accepts authenticated requests. It does not count wrong tokens. Nobody can guess
@@ -30,6 +32,7 @@ type guard struct {
 	cas     *certs.CAs     // authorities for client certificates; nil: none are requested
 	log     zerolog.Logger // logs changes, logins and failed attempts
 	sampler zerolog.Sampler
+	limits  limits.Limits // Only its trusted proxies count here.
 }
 
 const (
@@ -54,6 +57,9 @@ func (g *guard) authentication(r *http.Request) string {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 && g.validCertificate(r.TLS.VerifiedChains[0]) {
 		return "certificate of " + r.TLS.VerifiedChains[0][0].Subject.String()
 	}
+	if g.refusesForwarded(r) {
+		return ""
+	}
 	if !g.access.Needed() {
 		return "nothing: this port needs no token"
 	}
@@ -71,6 +77,16 @@ func (g *guard) authentication(r *http.Request) string {
 		return "console"
 	}
 	return ""
+}
+
+// forwardedRefusal is the message for a request for which refusesForwarded is true.
+const forwardedRefusal = "this admin port has no login, so a proxy may forward only clients that it names as local: " +
+	"set TIDEWIRE_ADMIN_TOKEN. A proxy that only this machine can reach must be in TIDEWIRE_TRUSTED_PROXIES, and send X-Forwarded-For"
+
+// refusesForwarded reports whether a proxy may have brought a request from another machine to a port without a login.
+// TIDEWIRE_AUTH=none does not change that, because it opens only the topics, not the cluster's administration.
+func (g *guard) refusesForwarded(r *http.Request) bool {
+	return !g.access.Needed() && door.HasRemoteClient(r.Header, g.limits.Trusted(limits.AddressIn(r.RemoteAddr)))
 }
 
 // validCertificate reports whether a client certificate is still valid. It was valid when its
@@ -170,6 +186,12 @@ func (g *guard) protect(next http.Handler) http.Handler {
 			http.Error(w, "another site's page may not request this: use the console, or type the address into the browser", http.StatusForbidden)
 			return
 		}
+		// Health checks need no login on any admin port, so they may come through a proxy.
+		if g.refusesForwarded(r) && r.URL.Path != "/healthz" && r.URL.Path != "/readyz" {
+			g.refused(r, "refused a request: "+forwardedRefusal)
+			http.Error(w, forwardedRefusal, http.StatusForbidden)
+			return
+		}
 		by := g.authentication(r)
 		if by != "" && !isReadOnly(r.Method) {
 			g.log.Info().Str("remote", r.RemoteAddr).Str("by", by).Msg(r.Method + " " + r.URL.Path)
@@ -192,7 +214,7 @@ func (g *guard) protect(next http.Handler) http.Handler {
 	})
 }
 
-// refused logs a refused token, at most ten times a minute.
+// refused logs a refused request, at most ten times a minute.
 func (g *guard) refused(r *http.Request, what string) {
 	log := g.log.Sample(g.sampler)
 	log.Warn().Str("remote", r.RemoteAddr).Str("path", r.URL.Path).Msg(what)

@@ -36,7 +36,7 @@ func (c *Config) Exposures() []Exposure {
 		who, others = "every program on this machine", alsoForwarded
 	}
 	if !beyond && c.IsLocalOnly() {
-		others += " without a header such as X-Forwarded-For"
+		others += withoutHeader
 	}
 	if c.TLS.ClientCA != "" {
 		who, others, beyond = "everybody with a certificate of TIDEWIRE_TLS_CLIENT_CA", "", false
@@ -73,7 +73,7 @@ func (c *Config) Exposures() []Exposure {
 	all = append(all, c.clusterExposures()...)
 	switch admin := "admin port " + c.AdminListen; {
 	case !c.Admin.Needed():
-		add(false, admin, "every program on this machine may read everything, publish, revoke tokens and change the cluster's members"+alsoForwarded,
+		add(false, admin, "every program on this machine may read everything, publish, revoke tokens and change the cluster's members"+alsoForwarded+withoutHeader,
 			"TIDEWIRE_ADMIN_TOKEN requires a token")
 	case c.Admin.Token.IsSet() && c.Admin.TLSCert == "" && !replication.OnLoopback(c.AdminListen):
 		add(true, admin, "the admin token crosses the network unencrypted", "Set TIDEWIRE_ADMIN_TLS_CERT and TIDEWIRE_ADMIN_TLS_KEY")
@@ -94,6 +94,9 @@ func (c *Config) Exposures() []Exposure {
 
 // alsoForwarded completes what a port on loopback allows, because a forwarded connection comes from this machine too.
 const alsoForwarded = ", and so may everybody whom a proxy or tunnel forwards to it"
+
+// withoutHeader completes alsoForwarded for a port that refuses the requests that it recognizes as forwarded.
+const withoutHeader = " without a header such as X-Forwarded-For"
 
 // clusterExposures lists who may use the cluster port without authentication.
 func (c *Config) clusterExposures() []Exposure {

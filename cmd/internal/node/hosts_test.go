@@ -57,6 +57,9 @@ func TestNodeWithoutLoginRefusesForwardedRequests(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*config.Config){
 		"no login": func(*config.Config) {}, "none": func(cfg *config.Config) { cfg.IsOpen = true }, "tokens": withLogin,
+		"no login, trusted proxy": func(cfg *config.Config) {
+			cfg.Limits.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")}
+		},
 	} {
 		simnet.Bubble(t, func(t *testing.T) {
 			k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
@@ -78,16 +81,25 @@ func TestNodeWithoutLoginRefusesForwardedRequests(t *testing.T) {
 					for _, host := range []string{"127.0.0.1:8080", "live.example.com"} {
 						for _, client := range []string{"203.0.113.7", "127.0.0.1"} {
 							got := refusalOf(t, addr, request+"Host: "+host+"\r\nX-Forwarded-For: "+client+"\r\n")
-							if want := name == "no login" && client != "127.0.0.1"; strings.Contains(got, "TIDEWIRE_AUTH=none") != want {
+							want := name == "no login" || name == "no login, trusted proxy" && client != "127.0.0.1"
+							if strings.Contains(got, "TIDEWIRE_AUTH=none") != want {
 								t.Errorf("%s: %q from %s for %s at %s: the refusal is %q", name, request, client, host, addr, got)
 							}
 						}
 					}
 				}
 			}
+			for _, n := range c.nodes { // No setting of the client port opens the admin port.
+				for _, client := range []string{"203.0.113.7", "127.0.0.1"} {
+					got := refusalOf(t, n.cfg.AdminListen, "GET /status HTTP/1.1\r\nHost: live.example.com\r\nX-Forwarded-For: "+client+"\r\n")
+					if isLocal := name == "no login, trusted proxy" && client == "127.0.0.1"; strings.Contains(got, "TIDEWIRE_ADMIN_TOKEN") == isLocal {
+						t.Errorf("%s: the admin port's refusal of %s is %q", name, client, got)
+					}
+				}
+			}
 			for _, header := range []string{"Host: stranger.example", "Host: localhost\r\nOrigin: https://stranger.example"} {
 				got := refusalOf(t, c.addr(0), "GET /state"+subject+" HTTP/1.1\r\n"+header+"\r\n")
-				if strings.Contains(got, "can open its topics to everybody") != (name == "no login") {
+				if strings.Contains(got, "can open its topics to everybody") != strings.HasPrefix(name, "no login") {
 					t.Errorf("%s: the advice for %q is %q", name, header, got)
 				}
 			}
