@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/door"
 )
 
 //go:embed page
@@ -62,7 +63,8 @@ func pageFiles() fs.FS {
 }
 
 // guard refuses requests for other host names, because another site could point its name at the
-// demo. It also prevents other pages from embedding the page.
+// demo. It also prevents other pages from embedding the page. It refuses forwarded requests unless -host has opened the
+// demo. Beside an external cluster -host shows no such choice, because a container must listen on all addresses.
 func guard(cfg *options, next http.Handler) http.Handler {
 	// If a node refuses a WebSocket, the client asks it for the reason over HTTP.
 	sources := "'self' ws:"
@@ -72,6 +74,10 @@ func guard(cfg *options, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if !cfg.ownHost(r.Host) {
 			http.Error(rw, "unknown host name "+strconv.Quote(r.Host)+": use one of the addresses that the demo has printed. To use a proxy, run your own nodes", http.StatusForbidden)
+			return
+		}
+		if (cfg.onLoopback() || len(cfg.admin) > 0) && door.HasRemoteClient(r.Header, false) {
+			http.Error(rw, "the demo has no login, so it refuses forwarded requests. To use a proxy, run your own nodes", http.StatusForbidden)
 			return
 		}
 		if strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {

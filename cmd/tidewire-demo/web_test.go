@@ -144,3 +144,25 @@ func TestButtonsWorkOverIPv6(t *testing.T) {
 		}
 	}
 }
+
+// The page has no login, and is also served where no node checks its requests: for a stopped node, and in Compose.
+func TestPageRefusesForwardedRequests(t *testing.T) {
+	standIn := func(host string) http.Handler {
+		return newStandIn("n1", newWeb(&nodes{cfg: options{host: host, clientPorts: []int{8080}}}))
+	}
+	compose := externalCluster{cfg: options{host: "0.0.0.0", pagePort: 8080, admin: []string{"n1:8081"}}}
+	for name, c := range map[string]struct {
+		handler http.Handler
+		want    int
+	}{
+		"stopped node":      {standIn("127.0.0.1"), http.StatusForbidden},
+		"Compose":           {compose.handler(), http.StatusForbidden},
+		"opened with -host": {standIn("0.0.0.0"), http.StatusOK},
+	} {
+		r, answer := httptest.NewRequest(http.MethodGet, "http://127.0.0.1:8080/demo/config", nil), httptest.NewRecorder()
+		r.Header.Set("X-Forwarded-For", "203.0.113.7")
+		if c.handler.ServeHTTP(answer, r); answer.Code != c.want {
+			t.Errorf("%s: %d %.100s", name, answer.Code, answer.Body)
+		}
+	}
+}
