@@ -4,7 +4,7 @@
 #
 #   docker build -t tidewire .
 #   docker run --pull never --read-only -p 127.0.0.1:8080:8080 -v tidewire-data:/data \
-#     -e TIDEWIRE_AUTH=none -e TIDEWIRE_HOSTS=localhost \
+#     -e TIDEWIRE_LOCAL_CONTAINER=true \
 #     -e TIDEWIRE_KAFKA_BROKERS=kafka:9092 -e TIDEWIRE_KAFKA_TOPICS=prices tidewire
 
 # There are no cache mounts, because Docker without the plugin buildx refuses them.

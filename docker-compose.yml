@@ -23,7 +23,7 @@
 # For development: one broker, no TLS to it or to clients, and by default no tokens. So all ports are published on the
 # loopback interface only. TIDEWIRE_PUBLISH=0.0.0.0 opens the clients' to your network: to a phone, say.
 # That needs a login, or TIDEWIRE_AUTH=none, which lets in everybody who reaches them. Set a login before you put a proxy
-# or a tunnel in front, too: the nodes cannot tell its clients from your own.
+# or a tunnel in front, too: without one the nodes refuse its clients, but only if it adds a header such as X-Forwarded-For.
 name: tidewire
 
 x-node: &node
@@ -66,9 +66,10 @@ x-node-environment: &node-environment
   TIDEWIRE_KAFKA_PUBLISH_TOPICS: "${TIDEWIRE_KAFKA_PUBLISH_TOPICS-chat}" # set it to nothing for none
   TIDEWIRE_CACHE_BYTES: "${TIDEWIRE_CACHE_BYTES:-64MiB}" # of each of the three
   # A container has to listen beyond loopback, so it is the published ports that keep a node without a login to this machine.
-  # The list of hosts keeps other sites from reading it through your browser.
-  TIDEWIRE_AUTH: "${TIDEWIRE_AUTH:-none}"
-  TIDEWIRE_HOSTS: "${TIDEWIRE_HOSTS-localhost,*.docker.internal}" # set it to nothing for any
+  # Such a node refuses forwarded requests. The list of hosts keeps other sites from reading it through your browser.
+  TIDEWIRE_LOCAL_CONTAINER: "true"
+  TIDEWIRE_AUTH: "${TIDEWIRE_AUTH:-}"
+  TIDEWIRE_HOSTS: "${TIDEWIRE_HOSTS-localhost,*.docker.internal}" # with a login or TIDEWIRE_AUTH=none, set it to nothing for any
   TIDEWIRE_GROUPS: "${TIDEWIRE_GROUPS:-3}" # existing volumes keep their number
   # All other settings come from .env or your shell, if they are set there.
   OTEL_EXPORTER_OTLP_PROTOCOL:
@@ -336,9 +337,9 @@ services:
       <<: *node-environment
       TIDEWIRE_NODE_ID: n1
       TIDEWIRE_CLUSTER_ADVERTISE: n1:7070
-      # The check sees the published address and your own choice, so it refuses to open nodes without a login to the network.
+      # The check sees the published address, so it refuses to open nodes without a login to the network.
       TIDEWIRE_LISTEN: "${TIDEWIRE_PUBLISH:-127.0.0.1}:8080"
-      TIDEWIRE_AUTH: "${TIDEWIRE_AUTH:-}"
+      TIDEWIRE_LOCAL_CONTAINER: ""
       # The nodes do not get these from .env, so their check must not either.
       TIDEWIRE_ADMIN_TOKEN: ""
       TIDEWIRE_CLUSTER_SECRET: ""

@@ -70,6 +70,7 @@ type env struct {
 	DrainDelay       setting `envconfig:"TIDEWIRE_DRAIN_DELAY" show:"5s on Kubernetes, elsewhere 0s" range:"0..10m" desc:"how long a stopping node still serves clients while /readyz fails, so that load balancers notice"`
 
 	Auth               setting `group:"Tokens and permissions" envconfig:"TIDEWIRE_AUTH" protects:"true" show:"not set" shared:"text" desc:"jwt: each client may do what its JSON Web Token says. none: everybody may read and publish everything that is exposed. If it is not set, the node needs a webhook, client certificates, or TIDEWIRE_LISTEN on loopback" words:"true"`
+	LocalContainer     setting `envconfig:"TIDEWIRE_LOCAL_CONTAINER" default:"false" desc:"true says that the node runs in a container whose client port is published on loopback only. Without a login it then starts as if it listened on loopback, and refuses forwarded requests and unknown host names"`
 	AuthJWTSecret      setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET" protects:"true" show:"none" shared:"presence" desc:"key for tokens with HS256, HS384 or HS512, of at least 32, 48 or 64 bytes" secret:"exact"`
 	AuthJWTSecret2     setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET_2" show:"none" shared:"presence" desc:"a second valid key, to replace the first without a gap" secret:"exact"`
 	AuthJWTEncoding    setting `envconfig:"TIDEWIRE_AUTH_JWT_SECRET_ENCODING" default:"text" shared:"text" desc:"text: both secrets are the keys as they are written. base64: the keys are their decoded bytes" words:"true"`
@@ -161,7 +162,7 @@ type env struct {
 	HandshakeTimeout     setting `envconfig:"TIDEWIRE_HANDSHAKE_TIMEOUT" default:"10s" range:"100ms..10m" desc:"time from connecting to the complete request, TLS included"`
 	IdleTimeout          setting `envconfig:"TIDEWIRE_IDLE_TIMEOUT" default:"70m" range:"1s..24h" desc:"how long an HTTP connection may be idle between requests; must be longer than a load balancer keeps it"`
 	MaxHeaderBytes       setting `envconfig:"TIDEWIRE_MAX_HEADER_BYTES" default:"16384" range:"12KiB..1MiB" desc:"bytes of a request's line and headers"`
-	TrustedProxies       setting `envconfig:"TIDEWIRE_TRUSTED_PROXIES" show:"none" desc:"addresses and networks of your proxies: the node takes clients' addresses from their X-Forwarded-For"`
+	TrustedProxies       setting `envconfig:"TIDEWIRE_TRUSTED_PROXIES" show:"none" desc:"addresses and networks of your proxies: the node takes clients' addresses from their X-Forwarded-For. A port without a login accepts a forwarded request only from them, and only for a client on loopback"`
 	ProxyProtocol        setting `envconfig:"TIDEWIRE_PROXY_PROTOCOL" default:"false" desc:"true if the trusted proxies begin each connection with the PROXY protocol, version 1 or 2"`
 	MaxFrames            setting `envconfig:"TIDEWIRE_MAX_FRAMES_PER_SECOND" default:"1000" range:"0..100000000" desc:"frames per second from a session, and HTTP requests per second from an address; 0: no limit"`
 	MaxBytes             setting `envconfig:"TIDEWIRE_MAX_BYTES_PER_SECOND" default:"4194304" range:"0..1TiB" desc:"bytes per second from a session; 0: no limit"`

@@ -20,6 +20,10 @@ import (
 // parseAuth reads who may do what. If settings for tokens are given but tokens are off, the node
 // does not start: the person who set them believes that the topics are not open to everybody.
 func (e *env) parseAuth(c *Config, p *problems) {
+	isLocalContainer, ok := onOff(e.LocalContainer.value)
+	if !ok {
+		p.refuse(e.LocalContainer, "want true or false")
+	}
 	switch e.Auth.value {
 	case "jwt":
 	case "none", "":
@@ -33,7 +37,8 @@ func (e *env) parseAuth(c *Config, p *problems) {
 				p.refuse(s, "clients need no token, so everything is open to everybody: set TIDEWIRE_AUTH=jwt too, or leave this out")
 			}
 		}
-		if len(*p) == before {
+		// A container must listen beyond loopback, and cannot see the address on which its port is published.
+		if len(*p) == before && !isLocalContainer {
 			e.checkLogin(p)
 		}
 		return

@@ -77,6 +77,7 @@ func TestComposeTakesTheExampleEnv(t *testing.T) {
 func isSetByCompose(name string) bool {
 	return slices.Contains([]string{
 		"NODE_ID", "ROLE", "DATA_DIR", "LISTEN", "ADMIN_LISTEN", "CLUSTER_LISTEN", "CLUSTER_ADVERTISE", "CLUSTER_PEERS",
+		"LOCAL_CONTAINER",                                                          // In the check it would hide that TIDEWIRE_PUBLISH opens nodes without a login to the network.
 		"ADMIN_TOKEN", "ADMIN_TOKEN_FILE", "CLUSTER_SECRET", "CLUSTER_SECRET_FILE", // these go through the service secrets
 	}, strings.TrimPrefix(name, "TIDEWIRE_"))
 }
@@ -149,7 +150,7 @@ func TestComposeChecksFirst(t *testing.T) {
 	for _, service := range []string{"check", "n1"} {
 		// TestComposeIsOpenOnLoopbackOnly covers the two variables in which the check differs.
 		maps.DeleteFunc(project.Services[service].Environment, func(name string, value *string) bool {
-			return *value == "" || name == "TIDEWIRE_LISTEN" || name == "TIDEWIRE_AUTH"
+			return *value == "" || name == "TIDEWIRE_LISTEN" || name == "TIDEWIRE_LOCAL_CONTAINER"
 		})
 	}
 	if !slices.Equal(check.Command, []string{"check"}) || check.Restart != "no" || !reflect.DeepEqual(check.Environment, project.Services["n1"].Environment) {

@@ -57,8 +57,8 @@ func TestComposeStopsForMistakes(t *testing.T) {
 	}
 }
 
-// Without a login, Compose publishes the nodes only on loopback and for no other site's name, unless .env says
-// otherwise.
+// Without a login, Compose publishes the nodes only on loopback, and they refuse forwarded requests and other sites'
+// names, unless .env says otherwise.
 func TestComposeIsOpenOnLoopbackOnly(t *testing.T) {
 	const network = "TIDEWIRE_PUBLISH=0.0.0.0\n"
 	for env, wantStart := range map[string]bool{
@@ -68,6 +68,8 @@ func TestComposeIsOpenOnLoopbackOnly(t *testing.T) {
 		network:                        false,
 		"TIDEWIRE_PUBLISH=192.168.1.7": false,
 		network + "TIDEWIRE_AUTH=none": true,
+		"TIDEWIRE_AUTH=none":           true,
+		network + "TIDEWIRE_LOCAL_CONTAINER=true":                                                false,
 		network + "TIDEWIRE_AUTH_WEBHOOK=https://auth.example.com/decide":                        true,
 		network + "TIDEWIRE_AUTH=jwt\nTIDEWIRE_AUTH_JWT_SECRET=0123456789abcdef0123456789abcdef": true,
 	} {
@@ -83,6 +85,9 @@ func TestComposeIsOpenOnLoopbackOnly(t *testing.T) {
 		cfg, err := config.FromEnv()
 		if err != nil {
 			t.Fatalf("with %q: %v", env, err)
+		}
+		if want := !strings.Contains(env, "TIDEWIRE_AUTH"); cfg.IsLocalOnly() != want {
+			t.Errorf("with %q a node refuses forwarded requests: %v", env, !want)
 		}
 		hosts := cfg.ClientHosts()
 		if hosts == nil || hosts.Contain("stranger.example:8080") || !hosts.Contain("host.docker.internal:8080") || !hosts.Contain("n1:8080") {

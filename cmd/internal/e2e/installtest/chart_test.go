@@ -251,6 +251,7 @@ func TestChartNotesOnTheLogin(t *testing.T) {
 		"replicas=1":                                                refused,
 		"env.TIDEWIRE_LISTEN=0.0.0.0:8080":                          refused,
 		"env.TIDEWIRE_LISTEN=127.0.0.1:8080":                        "only a port-forward reaches them",
+		"env.TIDEWIRE_LOCAL_CONTAINER=true":                         "WARNING: everybody who reaches the nodes",
 		"env.TIDEWIRE_AUTH=None":                                    "WARNING: everybody who reaches the nodes",
 		"env.TIDEWIRE_AUTH_WEBHOOK=https://auth.example.com/decide": "",
 		"env.TIDEWIRE_AUTH=jwt,env.TIDEWIRE_AUTH_JWT_SECRET_FILE=/secrets/jwt-secret": "",
