@@ -61,7 +61,7 @@ var advice = map[Reason]struct{ cause, detail, remedy string }{
 	Issuer: {"their tokens are from another issuer", "iss",
 		"Compare the tokens' iss with TIDEWIRE_AUTH_JWT_ISSUER. A slash at the end counts."},
 	Audience: {"their tokens are for another audience", "audience",
-		"Compare the tokens' aud with TIDEWIRE_AUTH_JWT_AUDIENCE."},
+		"Compare the tokens' aud with TIDEWIRE_AUTH_JWT_AUDIENCE. While that is not set, all tokens with aud are refused."},
 	Expired: {"their tokens have expired", "exp",
 		"Compare the clocks of the node and of the tokens' issuer, and check that the apps can fetch new tokens."},
 	NotYetValid: {"their tokens are not valid yet", "valid from",

@@ -104,6 +104,11 @@ func (v *Verifier) user(claims jwt.MapClaims) (string, error) {
 // nothing for a phone.
 func (v *Verifier) checkAudience(claims jwt.MapClaims) error {
 	if len(v.cfg.Audience) == 0 {
+		// RFC 7519, section 4.1.3, requires a recipient to reject a token whose aud does not name it.
+		if _, there := claims["aud"]; there && !v.cfg.AllowsAnyAudience {
+			return refusedFor(refusals.Audience, "the token has the claim aud, but the node has no audience: "+
+				"set TIDEWIRE_AUTH_JWT_AUDIENCE to the aud of your app's tokens")
+		}
 		return nil
 	}
 	name := "aud"

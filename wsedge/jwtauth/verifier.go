@@ -55,9 +55,11 @@ type Config struct {
 	Algorithms []string
 	Issuer     string // required claim iss; empty: any
 	// Audience has the accepted values of the claim aud, or without aud of client_id, or without
-	// both of azp. Empty: any.
+	// both of azp. If it is empty, only tokens without aud are accepted, unless AllowsAnyAudience is set.
 	Audience []string
-	Leeway   time.Duration // allowed difference between the issuer's clock and ours
+	// AllowsAnyAudience accepts tokens for every app, if Audience is empty.
+	AllowsAnyAudience bool
+	Leeway            time.Duration // allowed difference between the issuer's clock and ours
 	// MaxLifetime is how long a token may be valid: from its time of issue, or from now if it has
 	// none. A token that never expires is refused. 0: no limit.
 	MaxLifetime time.Duration

@@ -114,7 +114,7 @@ func (e *env) parseIssuerAndAudience(cfg *jwtauth.Config, p *problems) {
 		if len(cfg.Audience) > 1 {
 			p.refuse(e.AuthJWTAudience, "* accepts tokens for every app, so the other entries would restrict nothing: remove * or them")
 		}
-		cfg.Audience = nil
+		cfg.Audience, cfg.AllowsAnyAudience = nil, true
 	}
 	if cfg.JWKS == nil {
 		return

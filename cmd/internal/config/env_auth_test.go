@@ -162,7 +162,8 @@ func TestKeySetNeedsIssuerAndAudience(t *testing.T) {
 	}
 }
 
-// While a rolling upgrade adds *, the nodes must not report that their settings differ.
+// While a rolling upgrade adds *, the nodes must not report that their settings differ. Only nodes that refuse tokens
+// with aud can tell * from no audience.
 func TestAnyIssuerAndNoIssuerAreTheSameSharedSetting(t *testing.T) {
 	digests := func(value string) map[string]string {
 		setEnv(t, map[string]string{
@@ -174,7 +175,13 @@ func TestAnyIssuerAndNoIssuerAreTheSameSharedSetting(t *testing.T) {
 		}
 		return c.Shared
 	}
-	if unset, written := digests(""), digests("*"); !maps.Equal(unset, written) {
+	unset, written := digests(""), digests("*")
+	if unset[anyAudienceDigest] == written[anyAudienceDigest] {
+		t.Error("a node that accepts every audience does not differ from one that accepts none")
+	}
+	delete(unset, anyAudienceDigest)
+	delete(written, anyAudienceDigest)
+	if !maps.Equal(unset, written) {
 		t.Errorf("the digests are %v and %v", unset, written)
 	}
 }

@@ -165,5 +165,9 @@ func Check(w io.Writer) (faults bool, err error) {
 		faults = true
 		fmt.Fprintf(t, "unknown\t%s\tthere is no such variable\n", name)
 	}
+	// This is no fault, because the tokens of many backends have no aud.
+	if cfg.Auth != nil && len(cfg.Auth.Audience) == 0 && !cfg.Auth.AllowsAnyAudience {
+		fmt.Fprint(t, "note\tTIDEWIRE_AUTH_JWT_AUDIENCE\tit is not set, so tokens with the claim aud are refused\n\t\tIf your tokens have aud, set it to that value\n")
+	}
 	return faults, t.Flush()
 }

@@ -28,6 +28,11 @@ func tokenExposures(cfg *jwtauth.Config, port string) (all []Exposure) {
 		all = append(all, Exposure{Where: port, Warn: true, Remedy: "Set " + missing + " to what your tokens have, in place of *",
 			What: "tokens for other apps are accepted if the key set has their key, and some providers sign for all customers with the same keys"})
 	}
+	if cfg.JWKS == nil && cfg.AllowsAnyAudience {
+		// A public key is usually a provider's, which signs for many apps. A secret is usually one backend's.
+		all = append(all, Exposure{Where: port, Warn: cfg.Keys != nil, What: "tokens for other apps are accepted if the same key signs them",
+			Remedy: "Set TIDEWIRE_AUTH_JWT_AUDIENCE to what your tokens have, in place of *"})
+	}
 	var claims []string
 	forAll := func(templates []string) string {
 		var same []string

@@ -22,6 +22,9 @@ const (
 	byPresence comparison = "presence"
 )
 
+// anyAudienceDigest is the name in Config.Shared that tells whether the node accepts every audience.
+const anyAudienceDigest = "TIDEWIRE_AUTH_JWT_AUDIENCE=*"
+
 // shared returns Config.Shared. Nodes of different releases compare the digests, so the way to make them
 // must not change.
 func (e *env) shared(isEdge bool) map[string]string {
@@ -37,7 +40,7 @@ func (e *env) shared(isEdge bool) map[string]string {
 		case f.Name == e.Auth.name && value == "":
 			value = "none" // Clients need no token in either case.
 		case (f.Name == e.AuthJWTIssuer.name || f.Name == e.AuthJWTAudience.name) && value == anyValue:
-			value = "" // The claim is not checked in either case.
+			value = "" // Earlier releases do not check the claim in either case.
 		case f.shared == byPresence:
 			value = strconv.FormatBool(value != "")
 		case f.shared == byItems:
@@ -50,6 +53,9 @@ func (e *env) shared(isEdge bool) map[string]string {
 		sum := sha256.Sum256([]byte(value))
 		digests[f.Name] = hex.EncodeToString(sum[:8])
 	}
+	// A node without an audience refuses tokens that one with * accepts. That has a digest of its own, which earlier
+	// releases lack, so that a rolling upgrade reports no difference.
+	digests[anyAudienceDigest] = strconv.FormatBool(slices.Contains(e.AuthJWTAudience.list(), anyValue))
 	if isEdge { // An edge joins no consumer group, and is told to leave the variable out.
 		delete(digests, e.KafkaGroupID.name)
 	}

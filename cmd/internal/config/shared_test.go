@@ -31,7 +31,7 @@ func TestSharedSettings(t *testing.T) {
 	// variable that is shared since then must be left out of this hash.
 	const released = "e6ccca14541d9472c9561ace8509cd39479ea7c8770863a57e2608f92f4b33d5"
 	old := maps.Clone(usual)
-	for _, name := range []string{"TIDEWIRE_AUTH_JWT_SECRET_ENCODING", "TIDEWIRE_AUTH_JWT_USER_CLAIM"} {
+	for _, name := range []string{"TIDEWIRE_AUTH_JWT_SECRET_ENCODING", "TIDEWIRE_AUTH_JWT_USER_CLAIM", anyAudienceDigest} {
 		delete(old, name)
 	}
 	if got := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, old))); len(old) != 30 || got != released {
