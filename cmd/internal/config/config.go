@@ -102,6 +102,8 @@ type Config struct {
 	// DrainDelay: how long a stopping node still serves clients while it is not ready.
 	DrainDelay time.Duration
 
+	// IsLocalContainer is the operator's statement that the client port is published on loopback only.
+	IsLocalContainer bool
 	// IsOpen is the operator's choice, with TIDEWIRE_AUTH=none, that clients need no token.
 	IsOpen    bool
 	Auth      *jwtauth.Config // nil: clients need no token

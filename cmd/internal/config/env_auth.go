@@ -20,8 +20,8 @@ import (
 // parseAuth reads who may do what. If settings for tokens are given but tokens are off, the node
 // does not start: the person who set them believes that the topics are not open to everybody.
 func (e *env) parseAuth(c *Config, p *problems) {
-	isLocalContainer, ok := onOff(e.LocalContainer.value)
-	if !ok {
+	var ok bool
+	if c.IsLocalContainer, ok = onOff(e.LocalContainer.value); !ok {
 		p.refuse(e.LocalContainer, "want true or false")
 	}
 	switch e.Auth.value {
@@ -38,7 +38,7 @@ func (e *env) parseAuth(c *Config, p *problems) {
 			}
 		}
 		// A container must listen beyond loopback, and cannot see the address on which its port is published.
-		if len(*p) == before && !isLocalContainer {
+		if len(*p) == before && !c.IsLocalContainer {
 			e.checkLogin(p)
 		}
 		return

@@ -44,7 +44,9 @@ func (c *Config) Exposures() []Exposure {
 	switch {
 	case c.Auth == nil && c.Webhook == nil:
 		remedy := "TIDEWIRE_AUTH=jwt requires a token from each client"
-		if beyond {
+		if beyond && c.IsLocalContainer {
+			remedy += "; without it, publish the container's port on 127.0.0.1 only"
+		} else if beyond {
 			remedy += "; TIDEWIRE_LISTEN=127.0.0.1:8080 keeps the port to this machine"
 		}
 		add(beyond, clients, who+" may "+rights(c.Topics.String(), c.PublishTopics.String())+others, remedy)

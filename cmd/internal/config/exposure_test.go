@@ -27,6 +27,7 @@ func TestExposures(t *testing.T) {
 		open  string   // a part of the rest of the output
 	}{
 		{"open to the network", []set{{"TIDEWIRE_KAFKA_PUBLISH_TOPICS": "chat"}}, []string{"everybody who reaches it may read prices and publish to chat|TIDEWIRE_AUTH=jwt"}, "admin port"},
+		{"in a container", []set{{"TIDEWIRE_AUTH": "", "TIDEWIRE_LOCAL_CONTAINER": "true"}}, []string{"everybody who reaches it may read prices|container's port on 127.0.0.1 only"}, ""},
 		{"on this machine alone", []set{{local: "127.0.0.1:8080"}}, nil, "every program on this machine may read prices"},
 		{"the admin port beside a login", []set{jwt, {local: "127.0.0.1:8080"}}, nil,
 			"publish, revoke tokens and change the cluster's members, and so may everybody whom a proxy or tunnel forwards"},
