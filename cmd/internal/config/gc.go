@@ -21,10 +21,6 @@ func (c *Config) LimitMemory() {
 	limit := 2*c.CacheBytes + 256<<20
 	if total := memory(); total > 0 {
 		limit = max(total/5*4, c.CacheBytes+c.CacheBytes/4)
-		if c.CacheBytes > total/10*6 {
-			c.Log.Warn().Int64("cache_bytes", c.CacheBytes).Int64("memory", total).
-				Msg("the cache's budget leaves too little memory for connections and Raft: lower TIDEWIRE_CACHE_BYTES to at most 60% of the memory")
-		}
 	}
 	debug.SetMemoryLimit(limit)
 }

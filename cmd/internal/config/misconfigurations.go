@@ -41,6 +41,7 @@ func (e *env) findMisconfigurations(c *Config) []Misconfiguration {
 	s.chosenByPublishers(c, permissions)
 	s.inConditionOperands(c)
 	s.unexpandedSecrets(e)
+	s.oversizedCache(c.CacheBytes, memory())
 	return s
 }
 
