@@ -68,7 +68,7 @@ func runVerify(ctx context.Context, args []string, e env) error {
 	f.IntVar(&o.SlowRate, "slow-rate", 16<<10, "`bytes` per second that a slow subscriber reads")
 	f.IntVar(&o.Histories, "histories", 2, "subscribers at a time that ask for the history, per topic; -1: none")
 	f.DurationVar(&o.CutEvery, "cut-every", 300*time.Millisecond, "how often a roaming subscriber loses its connection; -1s: never")
-	f.DurationVar(&o.Settle, "settle", time.Minute, "how long subscribers may take at the end to get the last records")
+	f.DurationVar(&o.Settle, "settle", time.Minute, "missing records count as lost when none has arrived for this long after the load")
 	f.DurationVar(&o.Limits.Silence, "max-silence", 0, "fail if a subscriber gets no records for longer; 0: never")
 	f.DurationVar(&o.Limits.Resume, "max-resume", 0, "fail if a client takes longer to resume after a disconnect; 0: never")
 	f.Uint64Var(&o.Seed, "seed", 0, "`seed` for random choices; 0: a new one")

@@ -48,7 +48,7 @@ type Options struct {
 	Rate        int           // records per second written directly to Kafka; default 200
 	TxnRate     int           // how many of these are in transactions; default a quarter
 	PublishRate int           // publishes per second, for all publishers together; default 50
-	Settle      time.Duration // limit for subscribers to get the last records; default 60 s
+	Settle      time.Duration // A run ends when no missing record has arrived for this long. The default is 60 s.
 
 	Publishers int // default 4
 	KeySubs    int // subscribers of one key, per topic; default 6

@@ -203,10 +203,10 @@ func (d *Driver) Run(ctx context.Context) (History, error) {
 		return History{}, err
 	}
 
-	// Settle limits the time for everything below. Publishes may use half of it to get their
-	// answers.
+	// Settle limits the time for everything below, unless records still arrive. Publishes may use half of it to get
+	// their answers.
 	deadline := time.Now().Add(o.Settle)
-	o.Progress("the load has ended: waiting up to %s until every subscriber has the last records", o.Settle)
+	o.Progress("the load has ended: waiting until every subscriber has the last records, or none has arrived for %s", o.Settle)
 	endLoad()
 	giveUp := time.AfterFunc(o.Settle/2, endFinishing)
 	loaders.Wait()
@@ -378,27 +378,24 @@ func (d *Driver) histories(ctx context.Context, topic string, slot int) {
 }
 
 // awaitDelivery reads the topics from Kafka and waits until every subscriber has all their records,
-// or until the deadline.
+// or until the deadline. After that it goes on until no record has arrived for Options.Settle, because a record that
+// waits behind others is not lost.
 func (d *Driver) awaitDelivery(before map[string]*topicState, deadline time.Time) (History, error) {
-	ctx, cancel := context.WithDeadline(context.Background(), deadline)
-	defer cancel()
 	var h History
-	for ctx.Err() == nil {
+	for !h.Settled || time.Now().Before(deadline) || d.Now()-h.lastArrival() < d.o.Settle {
 		// Read Kafka first: then the subscribers should have all these records a moment later.
-		after, records, err := d.readBack(ctx)
-		if err != nil && h.Settled {
-			break
-		}
+		after, records, state, err := d.readAll()
 		if err != nil {
 			d.collect(&h)
-			return h, err
-		}
-		var state []Record
-		if d.states != nil {
-			if _, state, err = d.states.readBack(ctx); err != nil {
-				d.collect(&h)
+			if !h.Settled {
 				return h, err
 			}
+			// The earlier read still says what the subscribers must get.
+			if Judge(h).Pending == 0 {
+				return h, nil
+			}
+			time.Sleep(minPollPause)
+			continue
 		}
 		changed := len(records) != len(h.Kafka)
 		h.Kafka, h.Settled = records, true
@@ -419,10 +416,25 @@ func (d *Driver) awaitDelivery(before map[string]*topicState, deadline time.Time
 		if missing > 0 {
 			d.o.Progress("%d records are still missing", missing)
 		}
-		_ = mono.Sleep(ctx, max(200*time.Millisecond, 3*time.Since(begun)))
+		time.Sleep(max(minPollPause, 3*time.Since(begun)))
+		d.collect(&h)
 	}
-	d.o.Progress("some subscribers did not get the last records within %s", d.o.Settle)
+	d.o.Progress("some subscribers lack the last records, and none has arrived for %s", d.o.Settle)
 	return h, nil
+}
+
+// minPollPause is the shortest pause between two checks of what the subscribers lack.
+const minPollPause = 200 * time.Millisecond
+
+// readAll reads the topics from Kafka, and that with state if there is one.
+func (d *Driver) readAll() (after map[string]*topicState, records, state []Record, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), d.o.Settle)
+	defer cancel()
+	after, records, err = d.readBack(ctx)
+	if err == nil && d.states != nil {
+		_, state, err = d.states.readBack(ctx)
+	}
+	return after, records, state, err
 }
 
 // collect copies everything that was recorded so far into h.

@@ -200,6 +200,9 @@ func buffer(c net.Conn, bytes int) {
 	}
 }
 
+// fastBuffer is the size of the receive buffer of a reader that is no longer slow.
+const fastBuffer = 1 << 20
+
 type slowConn struct {
 	net.Conn
 	lifted bool // no longer slow; only the reader uses it
@@ -213,7 +216,8 @@ func (c *slowConn) Read(b []byte) (int, error) {
 	if rate <= 0 {
 		if !c.lifted {
 			c.lifted = true
-			buffer(c.Conn, 1<<20)
+			buffer(c.Conn, fastBuffer)
+			raiseWindowClamp(c.Conn, fastBuffer)
 		}
 		return c.Conn.Read(b)
 	}
