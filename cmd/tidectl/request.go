@@ -12,6 +12,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/internal/userid"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
@@ -119,7 +120,8 @@ func explainRefusal(err error, replies string) error {
 	topic, _, _ := strings.Cut(strings.TrimPrefix(replies, "/"), "/")
 	switch refused.Code {
 	case tidewire.CodeNoState:
-		return fmt.Errorf("%w\nThe request was not sent. Give the topic %s cleanup.policy=compact,delete", err, topic)
+		return fmt.Errorf("%w\nThe request was not sent. Give the topic %s cleanup.policy=compact,delete, if it has only replies, "+
+			"or name it in TIDEWIRE_STATE. %s", err, topic, health.CompactionDeletes)
 	case tidewire.CodeForbidden:
 		return fmt.Errorf("%w\nThe request was not written. The user must be allowed to publish it, and to subscribe to %s/*", err, replies)
 	case tidewire.CodeBadSubject:

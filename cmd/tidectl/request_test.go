@@ -35,7 +35,7 @@ func TestRequest(t *testing.T) {
 
 	for args, want := range map[string]string{
 		"/commands/7 1 -replies /replies/ben":   "to subscribe to /replies/ben/*",
-		"/commands/7 1 -replies /commands/anna": "commands cleanup.policy=compact,delete",
+		"/commands/7 1 -replies /commands/anna": "commands cleanup.policy=compact,delete, if it has only replies, or name it in TIDEWIRE_STATE. Compaction deletes",
 		"/commands/7 1 -replies /absent/anna":   "TIDEWIRE_KAFKA_TOPICS absent",
 		"/commands/8 1":                         "allowed to publish it",
 	} {

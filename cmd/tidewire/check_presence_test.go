@@ -26,7 +26,7 @@ func TestCheckPresence(t *testing.T) {
 		want        string
 	}{
 		{"presence", "", exitOK, "Topics found: 2"},
-		{"plain", "", exitFaults, "set cleanup.policy=compact on plain"},
+		{"plain", "", exitFaults, "set cleanup.policy=compact on plain. Compaction deletes all but the newest record"},
 		{"slow", "", exitFaults, "set segment.ms=3600000"},
 		{"presense", "", exitFailure, "Kafka has no topic presense: create it, or correct TIDEWIRE_PRESENCE"},
 		{"a,b", "", exitUsage, "want the name of one topic"},

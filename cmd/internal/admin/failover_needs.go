@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/auditlog"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/cmd/internal/warnings"
 	"github.com/tidewire/tidewire/kafkaio"
 )
@@ -113,7 +114,8 @@ func (m *Mover) checkLists(ctx context.Context, client *kafkaio.Client, topics m
 		case !isKnown:
 			found = append(found, kafkaio.Finding{Where: "topic " + name, What: "its lists would end: give the Kafka user the permission DescribeConfigs on it"})
 		case !isCompacted:
-			found = append(found, kafkaio.Finding{Where: "topic " + name, What: "its lists would end: set cleanup.policy=compact in the mirror"})
+			found = append(found, kafkaio.Finding{Where: "topic " + name, What: "its lists would end: set cleanup.policy=compact in the mirror, " +
+				"or name it in TIDEWIRE_STATE. " + health.CompactionDeletes})
 		}
 	}
 	return found

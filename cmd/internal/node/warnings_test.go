@@ -125,11 +125,31 @@ func TestWarnsOfTableWithoutFormat(t *testing.T) {
 	})
 }
 
+// The advice to compact says what that deletes. For a topic that TIDEWIRE_STATE names it is only logged, unless a rule
+// depends on the topic.
 func TestWarnsOfTableThatExpires(t *testing.T) {
 	t.Parallel()
-	for _, mapped := range []bool{false, true} {
-		withWarnings(t, map[string]string{"cleanup.policy": "delete", "retention.ms": "604800000"}, mapped, func(n warnedNode) {
-			n.expect("orders", "(retention.ms=604800000): set cleanup.policy=compact", true, 1)
+	rule, err := auth.ParseRule("/orders/1 if /orders/${sub}/*")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		mapped, isLasting bool
+		change            func(*config.Config)
+	}{
+		"named":                     {false, false, func(*config.Config) {}},
+		"source of a mapping":       {true, true, func(*config.Config) {}},
+		"named source of a mapping": {true, false, func(cfg *config.Config) { cfg.State = cfg.Topics }},
+		"named table of a rule": {false, true, func(cfg *config.Config) {
+			withTokens(cfg)
+			cfg.Auth.Rules = auth.NewRules([]*auth.Rule{rule}, nil)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWarnings(t, map[string]string{"cleanup.policy": "delete", "retention.ms": "604800000"}, c.mapped, func(n warnedNode) {
+				n.expect("orders", "(retention.ms=604800000): set cleanup.policy=compact", c.isLasting, 1)
+				n.expect("orders", "Compaction deletes all but the newest record of each key, so since, last", c.isLasting, 1)
+			}, c.change)
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/kafkaio"
 )
 
@@ -21,7 +22,7 @@ func OfPresence(ctx context.Context, client *kafkaio.Client, topic string) ([]po
 		return slowCompactionWarnings(ctx, client, topic)
 	}
 	message := "Kafka does not compact the topic of TIDEWIRE_PRESENCE, so it keeps records of connections that are long gone, " +
-		"and its retention removes keys that are held: set cleanup.policy=compact on " + topic
+		"and its retention removes keys that are held: set cleanup.policy=compact on " + topic + ". " + health.CompactionDeletes
 	return []port.TopicWarning{{Topic: topic, Message: message}}, nil
 }
 
@@ -33,6 +34,7 @@ func slowCompactionWarnings(ctx context.Context, client *kafkaio.Client, topic s
 		return nil, err
 	}
 	message := "the topic of TIDEWIRE_PRESENCE keeps the records of closed connections for more than a day, " +
-		"and a new node must read them all before it is ready: set " + strings.Join(slow, "=3600000 and ") + "=3600000 on " + topic
+		"and a new node must read them all before it is ready: set " + strings.Join(slow, "=3600000 and ") + "=3600000 on " + topic +
+		". Kafka then deletes replaced records and tombstones within hours, so a consumer that is further behind misses them"
 	return []port.TopicWarning{{Topic: topic, Message: message}}, nil
 }

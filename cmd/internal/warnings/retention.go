@@ -7,12 +7,14 @@ import (
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/kafkaio"
 )
 
 // This file warns of tables that lose rows to Kafka's retention. A row that nobody writes again is deleted
 // with its last record, also under the policy compact,delete. That is wanted in a topic such as that of
-// replies, so a compacted topic is reported only if a rule or a mapping with state depends on it.
+// replies, so a compacted topic is reported only if a rule or a mapping with state depends on it. It is also wanted in a
+// topic of measurements, whose older records apps read. An operator says so by naming that topic in TIDEWIRE_STATE.
 
 // ruleSources returns the topics in Kafka whose rows give permissions, directly or through a mapping.
 func ruleSources(cfg *config.Config) []string {
@@ -63,25 +65,35 @@ func (w *Watcher) watchedTables() []string {
 	return slices.Compact(topics)
 }
 
-// expiringTables returns the warnings about the watchedTables.
-func (w *Watcher) expiringTables(ctx context.Context, topics []string) (out []port.TopicWarning, err error) {
+// expiringTables returns the warnings about the watchedTables. Those in logOnly are about topics that the operator keeps
+// uncompacted on purpose, so they raise no alert.
+func (w *Watcher) expiringTables(ctx context.Context, topics []string) (lasting, logOnly []port.TopicWarning, err error) {
 	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
 	defer cancel()
 	if i := slices.Index(topics, w.Config.Presence); i >= 0 {
 		topics = slices.Concat(topics[:i], topics[i+1:]) // nodes write its keys again, so none leaves a list
-		out, err = OfPresence(ctx, w.Client, w.Config.Presence)
+		lasting, err = OfPresence(ctx, w.Client, w.Config.Presence)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	compacted, err := w.Producer.Compacted(ctx, topics)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	sources := tableSources(w.Config)
 	topics = slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return compacted[topic] && !slices.Contains(sources, topic) })
 	warnings, err := expiryWarnings(ctx, w.Client, w.Config, topics)
-	return append(out, warnings...), err
+	ofRules := ruleSources(w.Config)
+	for _, warning := range warnings {
+		// A rule's table keeps its alert, because nobody chooses that permissions end with Kafka's retention.
+		if topic := warning.Topic; !compacted[topic] && w.Config.State.Match(topic, false) && !slices.Contains(ofRules, topic) {
+			logOnly = append(logOnly, warning)
+		} else {
+			lasting = append(lasting, warning)
+		}
+	}
+	return lasting, logOnly, err
 }
 
 // expiryWarnings asks Kafka which of the topics lose rows to retention, and returns a warning for each.
@@ -100,7 +112,8 @@ func expiryWarnings(ctx context.Context, client *kafkaio.Client, cfg *config.Con
 			effect = "users lose the permissions of rows that do not change"
 		}
 		out = append(out, port.TopicWarning{Topic: topic, Key: "retention", Message: fmt.Sprintf(
-			"the cleanup.policy of topic %s includes delete, so %s when Kafka deletes their records (%s): set cleanup.policy=compact on it", topic, effect, limit)})
+			"the cleanup.policy of topic %s includes delete, so %s when Kafka deletes their records (%s): set cleanup.policy=compact on it, if no consumer needs its history. %s",
+			topic, effect, limit, health.CompactionDeletes)})
 	}
 	return out, err
 }

@@ -71,6 +71,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		asked    []string
 		askedAt  time.Time
 		expiring []port.TopicWarning
+		logOnly  []port.TopicWarning // These are about retention too, but are not part of the status.
 		noticed  []port.TopicWarning // by the formats of topics
 		logged   = map[port.TopicWarning]bool{}
 	)
@@ -83,13 +84,13 @@ func (w *Watcher) Run(ctx context.Context) {
 	for mono.Sleep(ctx, ListsEvery) == nil {
 		if topics := w.watchedTables(); !slices.Equal(topics, asked) || time.Since(askedAt) >= RetentionEvery {
 			asked, askedAt = topics, time.Now()
-			if now, err := w.expiringTables(ctx, topics); err == nil { // other parts log that Kafka fails
-				for _, warning := range now {
-					if !slices.Contains(expiring, warning) {
+			if now, nowLogOnly, err := w.expiringTables(ctx, topics); err == nil { // other parts log that Kafka fails
+				for _, warning := range slices.Concat(now, nowLogOnly) {
+					if !slices.Contains(expiring, warning) && !slices.Contains(logOnly, warning) {
 						warn(warning)
 					}
 				}
-				expiring = now
+				expiring, logOnly = now, nowLogOnly
 			}
 		}
 		var empty []port.TopicWarning
