@@ -35,6 +35,9 @@ func TestRehearsalFailsIfNodesWouldLackSomething(t *testing.T) {
 					if fails := lacks != "nothing"; (err != nil) != fails || strings.Contains(fmt.Sprint(err), "could not do all their work") != fails {
 						t.Errorf("the rehearsal %s: %v", when, err)
 					}
+					if lacks == "compaction" && !strings.Contains(fmt.Sprint(err), "Compaction deletes") {
+						t.Errorf("the rehearsal %s does not say what its advice deletes: %v", when, err)
+					}
 				}
 				rehearse("before the restart", rehearsal)
 				rehearsal.Force = true
