@@ -36,7 +36,7 @@ func (c *Config) Exposures() []Exposure {
 		who, others = "every program on this machine", alsoForwarded
 	}
 	if !beyond && c.IsLocalOnly() {
-		others += " without a header such as X-Forwarded-For"
+		others += withoutHeader
 	}
 	if c.TLS.ClientCA != "" {
 		who, others, beyond = "everybody with a certificate of TIDEWIRE_TLS_CLIENT_CA", "", false
@@ -44,7 +44,9 @@ func (c *Config) Exposures() []Exposure {
 	switch {
 	case c.Auth == nil && c.Webhook == nil:
 		remedy := "TIDEWIRE_AUTH=jwt requires a token from each client"
-		if beyond {
+		if beyond && c.IsLocalContainer {
+			remedy += "; without it, publish the container's port on 127.0.0.1 only"
+		} else if beyond {
 			remedy += "; TIDEWIRE_LISTEN=127.0.0.1:8080 keeps the port to this machine"
 		}
 		add(beyond, clients, who+" may "+rights(c.Topics.String(), c.PublishTopics.String())+others, remedy)
@@ -73,7 +75,7 @@ func (c *Config) Exposures() []Exposure {
 	all = append(all, c.clusterExposures()...)
 	switch admin := "admin port " + c.AdminListen; {
 	case !c.Admin.Needed():
-		add(false, admin, "every program on this machine may read everything, publish, revoke tokens and change the cluster's members"+alsoForwarded,
+		add(false, admin, "every program on this machine may read everything, publish, revoke tokens and change the cluster's members"+alsoForwarded+withoutHeader,
 			"TIDEWIRE_ADMIN_TOKEN requires a token")
 	case c.Admin.Token.IsSet() && c.Admin.TLSCert == "" && !replication.OnLoopback(c.AdminListen):
 		add(true, admin, "the admin token crosses the network unencrypted", "Set TIDEWIRE_ADMIN_TLS_CERT and TIDEWIRE_ADMIN_TLS_KEY")
@@ -94,6 +96,9 @@ func (c *Config) Exposures() []Exposure {
 
 // alsoForwarded completes what a port on loopback allows, because a forwarded connection comes from this machine too.
 const alsoForwarded = ", and so may everybody whom a proxy or tunnel forwards to it"
+
+// withoutHeader completes alsoForwarded for a port that refuses the requests that it recognizes as forwarded.
+const withoutHeader = " without a header such as X-Forwarded-For"
 
 // clusterExposures lists who may use the cluster port without authentication.
 func (c *Config) clusterExposures() []Exposure {
@@ -161,6 +166,10 @@ func Check(w io.Writer) (faults bool, err error) {
 	for _, name := range Unknown() {
 		faults = true
 		fmt.Fprintf(t, "unknown\t%s\tthere is no such variable\n", name)
+	}
+	// This is no fault, because the tokens of many backends have no aud.
+	if cfg.Auth != nil && len(cfg.Auth.Audience) == 0 && !cfg.Auth.AllowsAnyAudience {
+		fmt.Fprint(t, "note\tTIDEWIRE_AUTH_JWT_AUDIENCE\tit is not set, so tokens with the claim aud are refused\n\t\tIf your tokens have aud, set it to that value\n")
 	}
 	return faults, t.Flush()
 }
