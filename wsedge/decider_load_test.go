@@ -2,6 +2,7 @@ package wsedge_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -108,6 +109,108 @@ func TestTimeoutOfAnHTTPRequestStopsEarlyQuestions(t *testing.T) {
 		subscribeWithRetries(c, 10)
 		if most := d.takeMost(); most != 1 {
 			t.Errorf("%d questions were open at once", most)
+		}
+	})
+}
+
+// A busyNode has a sub that waits for the Decider until the test ends, so that some op always waits. One other
+// question has timed out. All further ones get the answer after 600 ms.
+type busyNode struct {
+	*edgetest.Edge
+	answer auth.Decision
+	err    error
+	ended  chan struct{}
+
+	mu         sync.Mutex
+	open, most int
+}
+
+func startBusyNode(t *testing.T, answer auth.Decision, err error) *busyNode {
+	n := &busyNode{answer: answer, err: err, ended: make(chan struct{})}
+	n.Edge = edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Decider = n })
+	n.Dial().Send(`{"op":"sub","subject":"/one/waits"}`)
+	t.Cleanup(func() { close(n.ended) })
+	time.Sleep(time.Second)
+	n.Get("/history/one/hangs")
+	return n
+}
+
+func (n *busyNode) Decide(_ context.Context, q auth.Question) (auth.Decision, error) {
+	switch q.Subject {
+	case "/one/waits":
+		<-n.ended
+		return auth.Decision{}, nil
+	case "/one/hangs":
+		return auth.Decision{}, fmt.Errorf("ask: %w", context.DeadlineExceeded)
+	}
+	n.mu.Lock()
+	n.open++
+	n.most = max(n.most, n.open)
+	n.mu.Unlock()
+	time.Sleep(600 * time.Millisecond)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.open--
+	return n.answer, n.err
+}
+
+// openScreen sends six subs, and returns how many of their questions were open at once.
+func (n *busyNode) openScreen() (most int) {
+	c := n.Dial()
+	for row := range 6 {
+		c.Send(`{"op":"sub","id":%d,"subject":"/one/row%[1]d"}`, row+1)
+	}
+	for answered := 0; answered < 6; {
+		if op := c.Next().Op; op == "subbed" || op == "error" {
+			answered++
+		}
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	most, n.most = n.most, 0
+	return most
+}
+
+func TestOnlyTimelyAnswersBringEarlyQuestionsBackWhileOpsWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		answer auth.Decision
+		err    error
+		counts int // This is 1 if the answers are timely ones of the webhook.
+	}{
+		"permissions":    {auth.Decision{Allow: true, For: time.Hour}, nil, 1},
+		"denials":        {auth.Decision{For: time.Hour}, nil, 1},
+		"late answers":   {auth.Decision{Allow: true, For: time.Hour, Late: true}, nil, 0},
+		"cached answers": {auth.Decision{Allow: true, For: time.Hour, Cached: true}, nil, 0},
+		"errors":         {auth.Decision{}, errors.New("status 500"), 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simnet.Bubble(t, func(t *testing.T) {
+				n := startBusyNode(t, c.answer, c.err)
+				for answers := 0; answers < 60; answers += 6 {
+					low, high := 1+c.counts*answers/10, 1+c.counts*(answers+5)/10
+					if most := n.openScreen(); most < low || most > high {
+						t.Errorf("after %d answers, %d questions were open at once, want %d to %d", answers, most, low, high)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The limit rises until the webhook is overloaded again. That must cost only a small part of its work.
+func TestWebhookWithOneWorkerKeepsUpWhileEarlyQuestionsReturn(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		e, a := edgetest.NewWithAuth(t, cache.Config{}, func(c *wsedge.Config) { c.Decider = new(oneWorkerDecider) })
+		var clients sync.WaitGroup
+		began := time.Now()
+		for _, user := range []string{"anna", "ben", "eva", "tom", "zoe"} {
+			a.Give(t, user, user, 0, "/one/*")
+			c := e.DialAs(user)
+			clients.Go(func() { subscribeWithRetries(c, 90) })
+		}
+		clients.Wait()
+		if took := time.Since(began); took > 54*time.Second { // The time is virtual, and the answers alone take 45 s.
+			t.Errorf("450 subscriptions took %v", took)
 		}
 	})
 }

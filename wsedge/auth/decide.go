@@ -44,4 +44,6 @@ type Decision struct {
 	For   time.Duration
 	// Late means that the question would have timed out, had it not waited behind early ones.
 	Late bool
+	// Cached means that the service was not asked, so the answer says nothing about its load.
+	Cached bool
 }

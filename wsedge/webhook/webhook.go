@@ -228,7 +228,7 @@ func (c *Client) cached(key [32]byte, action string) (auth.Decision, bool) {
 	if !ok || left <= 0 || needsRenewalSoon {
 		return auth.Decision{}, false
 	}
-	return auth.Decision{Allow: a.Allow, For: left}, true
+	return auth.Decision{Allow: a.Allow, For: left, Cached: true}, true
 }
 
 // store caches an answer. If the cache is full, it replaces the oldest.
