@@ -8,10 +8,11 @@ import (
 // KnownEnd returns the position of the last record that this node knows a partition to have: the last one that it has
 // applied, or a later one for which reads wait because the node has acknowledged it. So the position may be after the
 // end of the cache, and need not exist if a new epoch opens first. ok is false if the cluster does not read the
-// partition yet. KnownEnd does not wait, not even while the cache is filled.
+// partition yet, or this node has not applied its Raft log since its start. KnownEnd does not wait, not even while the
+// cache is filled.
 func (b *Bridge) KnownEnd(tp TopicPartition) (end Position, ok bool) {
 	p := b.replica.StartedPartition(tp)
-	if p == nil {
+	if p == nil || !b.replica.HasCaughtUp(tp) {
 		return Position{}, false
 	}
 	source, _ := b.SourceTopic(tp.Topic)

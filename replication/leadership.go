@@ -46,6 +46,11 @@ func (l *leadership) close() {
 // stop ends Lead and prevents further calls.
 func (l *leadership) stop() { l.once.Do(func() { close(l.done) }) }
 
+// hasAppliedLog reports whether Lead runs for the current term, which it does only after a barrier.
+func (l *leadership) hasAppliedLog() bool {
+	return l.running.Load() && l.runningTerm.Load() == l.g.raft.CurrentTerm()
+}
+
 func (l *leadership) run() {
 	cancel := func() {}
 	defer func() { cancel() }()

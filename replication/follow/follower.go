@@ -107,6 +107,8 @@ type refusal struct {
 type logProgress struct {
 	at   atomic.Pointer[peerpb.Place] // nil: there is none yet
 	lost time.Time                    // when a voter first reported that its log lacks this entry
+	// hasCaughtUp means that the group has been up to date at some time since the start.
+	hasCaughtUp atomic.Bool
 }
 
 // source is the voter that was followed last, and the last state that it sent.

@@ -70,9 +70,21 @@ func (f *Follower) CaughtUp() (bool, []string) {
 			lacks[i] = "no snapshot yet"
 		case at.Index < g.Applied:
 			lacks[i] = fmt.Sprintf("%d entries behind %s", g.Applied-at.Index, s.id)
+		case !f.HasCaughtUp(bridge.GroupID(i)):
+			lacks[i] = fmt.Sprintf("%s has not applied its leader's log yet", s.id)
 		}
 	}
 	return Gather(lacks)
+}
+
+// HasCaughtUp implements bridge.Replicator. It needs UpToDate, because a voter of 0.12.0 or older says that it lacks
+// nothing while it still applies its log.
+func (f *Follower) HasCaughtUp(g bridge.GroupID) bool {
+	has := &f.groups[g].hasCaughtUp
+	if !has.Load() && f.UpToDate(g) {
+		has.Store(true)
+	}
+	return has.Load()
 }
 
 // Gather combines what the groups lack into few strings. An empty string means that a group lacks

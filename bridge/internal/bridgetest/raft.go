@@ -219,6 +219,8 @@ func (r *Raft) Usurped(g bridge.GroupID, by bridge.NodeID) {
 
 func (Replicator) CaughtUp() (bool, []string) { return true, nil }
 
+func (Replicator) HasCaughtUp(bridge.GroupID) bool { return true }
+
 func (r Replicator) Leader(g bridge.GroupID) (bridge.NodeID, bool) {
 	fg := r.Group(g)
 	fg.mu.Lock()

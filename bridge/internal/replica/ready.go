@@ -27,10 +27,21 @@ func (b *Replica) WaitStarted(ctx context.Context, tp port.TopicPartition) (*Par
 	}
 }
 
+// HasCaughtUp reports whether this node has applied the Raft log of a partition since its start. Until then, the
+// partition's ledger may end long before the records that the cluster has read.
+func (b *Replica) HasCaughtUp(tp port.TopicPartition) bool {
+	select {
+	case <-b.wired:
+		return b.cfg.Replicator.HasCaughtUp(b.GroupOf(tp))
+	default:
+		return false
+	}
+}
+
 // Ready waits until this node knows whether Kafka has the topic, and then until the cluster reads
-// each of its partitions and this node has filled their caches. A subscription must wait for that:
-// reading may start at the latest record, and records from before would then be missing from a
-// subscription that must be complete.
+// each of its partitions and this node has applied their Raft logs and filled their caches. A
+// subscription must wait for that: reading may start at the latest record, and records from before
+// would then be missing from a subscription that must be complete.
 func (b *Replica) Ready(ctx context.Context, topic string) error {
 	if waitctx.Closed(ctx, b.known) != nil {
 		return Unavailable(fmt.Errorf("the topics in Kafka are not known yet: %w", ctx.Err()))
@@ -44,7 +55,13 @@ func (b *Replica) Ready(ctx context.Context, topic string) error {
 	}
 	m, _ := b.TopicMeta(topic)
 	for i := int32(0); m.Exposed && i < m.Partitions; i++ {
-		p, err := b.WaitStarted(ctx, port.TopicPartition{Topic: topic, Partition: i})
+		tp := port.TopicPartition{Topic: topic, Partition: i}
+		for !b.HasCaughtUp(tp) {
+			if err := mono.Sleep(ctx, startedRetry); err != nil {
+				return Unavailable(fmt.Errorf("this node has not applied the Raft log of %v since its start: %w", tp, err))
+			}
+		}
+		p, err := b.WaitStarted(ctx, tp)
 		if err != nil {
 			return Unavailable(fmt.Errorf("the cluster has not started to read %s/%d: %w", topic, i, err))
 		}
