@@ -85,7 +85,7 @@ func (d countedDecider) Decide(ctx context.Context, q auth.Question) (auth.Decis
 	decision, err := d.Decider.Decide(ctx, q)
 	if cause, ok := errors.AsType[net.Error](err); ok && cause.Timeout() || decision.Late {
 		d.load.noteTimeout()
-	} else if err == nil && !decision.Cached {
+	} else if decision.Timely {
 		d.load.noteTimelyAnswer()
 	}
 	return decision, err

@@ -37,7 +37,7 @@ func (d *oneWorkerDecider) Decide(context.Context, auth.Question) (auth.Decision
 	if takes > timeout {
 		return auth.Decision{}, fmt.Errorf("ask: %w", context.DeadlineExceeded)
 	}
-	return auth.Decision{Allow: true, For: time.Hour}, nil
+	return auth.Decision{Allow: true, For: time.Hour, Timely: true}, nil
 }
 
 // takeMost returns how many questions were open at once since the last call.
@@ -177,10 +177,10 @@ func TestOnlyTimelyAnswersBringEarlyQuestionsBackWhileOpsWait(t *testing.T) {
 		err    error
 		counts int // This is 1 if the answers are timely ones of the webhook.
 	}{
-		"permissions":    {auth.Decision{Allow: true, For: time.Hour}, nil, 1},
-		"denials":        {auth.Decision{For: time.Hour}, nil, 1},
+		"permissions":    {auth.Decision{Allow: true, For: time.Hour, Timely: true}, nil, 1},
+		"denials":        {auth.Decision{For: time.Hour, Timely: true}, nil, 1},
 		"late answers":   {auth.Decision{Allow: true, For: time.Hour, Late: true}, nil, 0},
-		"cached answers": {auth.Decision{Allow: true, For: time.Hour, Cached: true}, nil, 0},
+		"cached answers": {auth.Decision{Allow: true, For: time.Hour}, nil, 0},
 		"errors":         {auth.Decision{}, errors.New("status 500"), 0},
 	} {
 		t.Run(name, func(t *testing.T) {

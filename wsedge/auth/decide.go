@@ -44,6 +44,6 @@ type Decision struct {
 	For   time.Duration
 	// Late means that the question would have timed out, had it not waited behind early ones.
 	Late bool
-	// Cached means that the service was not asked, so the answer says nothing about its load.
-	Cached bool
+	// Timely means that the service was asked, and has answered so soon that it has time for one more open question.
+	Timely bool
 }

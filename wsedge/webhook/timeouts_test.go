@@ -75,6 +75,31 @@ func TestOnlyTheWaitBehindEarlyQuestionsDoesNotCount(t *testing.T) {
 	}
 }
 
+func TestAnAnswerIsTimelyIfOneMoreQuestionWouldBeInTime(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		open  int
+		takes time.Duration
+		want  bool
+	}{{1, 900 * ms, true}, {1, 1100 * ms, false}, {3, 1400 * ms, true}, {3, 1600 * ms, false}, {20, 1900 * ms, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			client := clientOf(answersAfter{"/last": c.takes, "/other": c.takes})
+			var others sync.WaitGroup
+			defer others.Wait()
+			for range c.open - 1 {
+				others.Go(func() { _, _ = client.Decide(t.Context(), auth.Question{Subject: "/other"}) })
+			}
+			synctest.Wait()
+			if d, err := client.Decide(t.Context(), auth.Question{Subject: "/last"}); err != nil || d.Timely != c.want {
+				t.Errorf("%+v: got %+v, %v", c, d, err)
+			}
+			if d, _ := client.Decide(t.Context(), auth.Question{Subject: "/last"}); d.Timely {
+				t.Errorf("%+v: a cached answer is timely", c)
+			}
+		})
+	}
+}
+
 // oneWorker works on each question in turn, also on one whose caller has given up.
 type oneWorker struct {
 	takes     time.Duration

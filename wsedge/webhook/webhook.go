@@ -164,6 +164,7 @@ func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.De
 		return auth.Decision{}, fmt.Errorf("%w, since %d other requests are waiting for an answer: %w", errNoTurn, c.turns.InUse(), err)
 	}
 	defer end()
+	open := time.Duration(c.turns.InUse())
 	// The time starts now. If the wait counted, a long queue would let each question go just before its time is over,
 	// and the service would work only for answers that nobody waits for.
 	ctx, timeout := c.timeouts.start(ctx)
@@ -182,7 +183,9 @@ func (c *Client) ask(ctx context.Context, q auth.Question, body []byte) (auth.De
 	if err := json.Unmarshal(text, &a); err != nil || a.Allow == nil {
 		return auth.Decision{}, errors.New(`the answer is not JSON such as {"allow":true,"ttl_s":60}`)
 	}
-	d := auth.Decision{Allow: *a.Allow, For: usualTTL, Late: time.Since(timeout.sent) > c.cfg.Timeout}
+	took := time.Since(timeout.sent)
+	// At worst the service has one worker, and then each further question adds took/open to the wait.
+	d := auth.Decision{Allow: *a.Allow, For: usualTTL, Late: took > c.cfg.Timeout, Timely: took+took/open < c.cfg.Timeout}
 	if a.TTL != nil {
 		d.For = time.Duration(min(max(*a.TTL, shortestTTL.Seconds()), longestTTL.Seconds()) * float64(time.Second))
 	}
@@ -228,7 +231,7 @@ func (c *Client) cached(key [32]byte, action string) (auth.Decision, bool) {
 	if !ok || left <= 0 || needsRenewalSoon {
 		return auth.Decision{}, false
 	}
-	return auth.Decision{Allow: a.Allow, For: left, Cached: true}, true
+	return auth.Decision{Allow: a.Allow, For: left}, true
 }
 
 // store caches an answer. If the cache is full, it replaces the oldest.

@@ -120,15 +120,6 @@ func TestAnswersAreKept(t *testing.T) {
 	ask(true, 1, func(q *auth.Question) { q.Subject = "/short" })
 }
 
-func TestAnAnswerSaysWhetherItIsCached(t *testing.T) {
-	s := newService(t, Config{}, say(`{"allow":true}`))
-	for _, want := range []bool{false, true} {
-		if d, err := s.c.Decide(t.Context(), question); err != nil || d.Cached != want {
-			t.Errorf("got %+v, %v, want Cached to be %v", d, err, want)
-		}
-	}
-}
-
 // age makes all answers older.
 func (c *Client) age(by time.Duration) {
 	c.mu.Lock()
