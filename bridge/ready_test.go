@@ -22,7 +22,8 @@ func (r *startingReplicator) HasCaughtUp(bridge.GroupID) bool { return r.hasCaug
 // A subscription counts its last records back from KnownEnd. An early end would give it all later records too.
 func TestATopicIsNotServedBeforeItsRaftLogIsApplied(t *testing.T) {
 	k, log := NewKafka(), new(startingReplicator)
-	n := NewRaft().Node(t, k, "n1", func(c *bridge.Config) { log.Replicator, c.Replicator = c.Replicator, log })
+	n := NewRaft().AddNode(t, k, "n1", func(c *bridge.Config) { log.Replicator, c.Replicator = c.Replicator, log })
+	n.TopicsChanged(TopicMap("orders", 1, 1))
 	n.TakeLead()
 	n.WantNext(Orders0, 0)
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

@@ -158,3 +158,16 @@ func TestGather(t *testing.T) {
 		}
 	}
 }
+
+// A voter of 0.12.0 reports no lack while it applies its log.
+func TestFollowerIsNotCaughtUpBeforeItsVoterIsCurrent(t *testing.T) {
+	f := &Follower{groups: make([]logProgress, 1)}
+	f.groups[0].at.Store(&peerpb.Place{Index: 5})
+	for _, step := range []struct{ isCurrent, want bool }{{false, false}, {true, true}, {false, true}} {
+		state := &peerpb.StateReply{Groups: []*peerpb.GroupState{{Leader: "n1", Applied: 5, Current: step.isCurrent}}}
+		f.source.Store(&source{id: "n1", at: mono.Now(), StateReply: state})
+		if ok, why := f.CaughtUp(); ok != step.want || f.HasCaughtUp(0) != step.want {
+			t.Errorf("%+v: got %v, %v", step, ok, why)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/internal/bridgetest"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/cache"
 )
@@ -17,6 +18,7 @@ import (
 // a subscription that was made earlier missed the records in between: 20 of 50 on a busy machine.
 func TestReadyWaitsForThePartitionsToStart(t *testing.T) {
 	b := bridge.New(bridge.Config{Node: "n1", Groups: 1, Cache: cache.NewStore(cache.Config{}), Log: zerolog.Nop()})
+	b.Wire(bridgetest.Replicator{}, bridgetest.Replicator{})
 	// A node that had just started used to answer that no topic existed, and clients gave up.
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()

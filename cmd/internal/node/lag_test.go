@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -113,6 +114,40 @@ func TestLagTracker(t *testing.T) {
 			if missing := lag.observe(step.state); (len(missing) == 0) != step.keepsUp {
 				t.Errorf("%s: it lacks %q", step.what, missing)
 			}
+		}
+	})
+}
+
+// The node cannot know what the others have committed since it stopped, so its records may be old.
+func TestANodeThatRestartsAloneIsNotLive(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
+		topic := k.topic(t, 1, nil)
+		c := startCluster(t, k, 3, topic, func(cfg *config.Config) { cfg.Groups, cfg.KeepEntries = 1, 4*time.Second })
+		write := func() {
+			kafkatest.NewProducer(t, k.brokers).Produce(&kafkatest.Record{Topic: topic, Key: []byte("k"), Value: []byte("1")})
+		}
+		write()
+		c.waitIngested(topic)
+		time.Sleep(time.Minute) // The log is cut, so the node restarts with the partition in a Raft snapshot.
+		c.stop(0)
+		write()
+		eventually(t, "the others to have the second record", func() bool {
+			_, msgs := subLast(t, c.addr(1), "/"+topic+"/k", 5)
+			return len(msgs) == 2
+		})
+		c.stop(1)
+		c.stop(2)
+		c.nodes[0].cfg.IsolationGrace = time.Hour
+		c.start(0)
+		time.Sleep(5 * time.Second)
+		if err := c.asks(0, "sub", topic, "error"); err != nil {
+			t.Errorf("a subscription is not refused: %v", err)
+		}
+		c.start(1)
+		if _, msgs := subLast(t, c.addr(0), "/"+topic+"/k", 5); len(msgs) != 2 {
+			t.Errorf("last has %d records", len(msgs))
 		}
 	})
 }
