@@ -48,7 +48,7 @@ func (s *session) checkPublishRates(op *rights.Request) *protocol.Error {
 // need this: mappings, and formats that cannot be encoded again, take no publishes at all.
 func (s *session) checkEdit(op *protocol.Op) *protocol.Error {
 	topic := op.Subject.Topic
-	if !op.Edit || !s.srv.cfg.Encoder.Cuts(topic) {
+	if !op.Edit || !s.srv.cfg.Encoder.Projects(topic) {
 		return nil
 	}
 	s.srv.publisher.Count(protocol.CodeBadRequest)

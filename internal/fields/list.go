@@ -16,6 +16,9 @@ const (
 	maxLevels = 16
 )
 
+// wholeValue is the name that shows all of a value, which then need not be JSON.
+const wholeValue = "*"
+
 // A List says which fields and headers of a topic's records clients see (TIDEWIRE_FIELDS). Any
 // goroutine may use it.
 type List struct {
@@ -41,12 +44,16 @@ const (
 	cutFailed
 )
 
-// ParseList reads names with | between them: id|address.city|items[*].sku|header.region.
+// ParseList reads names with | between them: id|address.city|items[*].sku|header.region. The name * is the whole value.
 func ParseList(text string) (*List, error) {
 	var names []Name
 	for item := range strings.SplitSeq(text, "|") {
 		if item = strings.TrimSpace(item); item == "" {
 			return nil, errors.New("a name is empty: want names with | between them, such as id|state|address.city")
+		}
+		if item == wholeValue {
+			names = append(names, Name{In: Value})
+			continue
 		}
 		n, err := Parse(item)
 		switch {
@@ -55,8 +62,8 @@ func ParseList(text string) (*List, error) {
 		case n.In == Key || n.In == Subject:
 			return nil, fmt.Errorf("the whole key is always in the subject, so %s would hide nothing: leave it out, and make other keys with TIDEWIRE_SUBJECTS. Write value.%[1]s for a field of the value", item)
 		case slices.ContainsFunc(n.Path, func(name string) bool { return name != Each && strings.Contains(name, "*") }):
-			return nil, fmt.Errorf("* in %s selects nothing: name each field. A name such as address shows all fields below it", item)
-		case len(n.Path) > maxLevels || len(names) == maxListed:
+			return nil, fmt.Errorf("* in %s selects nothing: name each field. A name such as address shows all fields below it, and * alone the whole value", item)
+		case len(n.Path) > maxLevels || len(names) >= maxListed:
 			return nil, fmt.Errorf("want at most %d names, of at most %d levels", maxListed, maxLevels)
 		}
 		names = append(names, n)
@@ -98,6 +105,9 @@ func (l *List) intersect(other *List) *List {
 
 // String returns the name in its long form, such as value.items[*].sku.
 func (n Name) String() string {
+	if n.In == Value && len(n.Path) == 0 {
+		return wholeValue
+	}
 	text := [...]string{Value: "value", Key: "key", Header: "header", Subject: "subject"}[n.In]
 	for _, step := range n.Path {
 		if step != Each || n.In == Header {
@@ -156,12 +166,16 @@ func (l *List) ShowsWhole(n Name) bool {
 	}
 	b := &l.root
 	for _, step := range n.Path {
-		if b = b.below(step); b == nil || b.whole {
+		if b == nil || b.whole {
 			break
 		}
+		b = b.below(step)
 	}
 	return b != nil && b.whole
 }
+
+// CutsValues reports whether the list hides a part of the values. If not, it hides only headers.
+func (l *List) CutsValues() bool { return !l.root.whole }
 
 // Revision is not empty if the list shows otherwise than in release 01220a2f, in which names did not lead
 // into a text, and the author was always hidden. It goes into hashes beside String.
@@ -188,7 +202,11 @@ func (l *List) ShowsHeader(name string) bool { return l.headers[name] }
 // object or an array. If a name leads through something that has no
 // fields or elements, that becomes null. ok is false if the value is not a JSON object: nobody knows
 // what is in it, so nobody may get it. The result is at most three times as long as the value.
+// A list that names the whole value appends any value as it is.
 func (l *List) Cut(dst, value []byte) (cut []byte, ok bool) {
+	if !l.CutsValues() {
+		return append(dst, value...), true
+	}
 	defer func() { // every node cuts this value again after a restart
 		outcome := int32(cutSome)
 		if recover() != nil || !ok {
@@ -215,7 +233,7 @@ func (l *List) Warning() string {
 	case len(l.names) == 0:
 		return "the entries that match it have no field in common, so clients get {}: a topic shows only the fields that all its entries name"
 	case l.failed.Swap(false), last == cutFailed:
-		return "a value is not a JSON object, so it cannot be cut and goes to nobody: if it has a schema, see TIDEWIRE_KAFKA_FORMATS"
+		return "a value is not a JSON object, so it cannot be cut and goes to nobody: if it has a schema, see TIDEWIRE_KAFKA_FORMATS. To show whole values, name *"
 	case last == cutEmpty:
 		return "a value has none of these fields, so clients get {}: correct the names, or see with tidectl explain which fields it has"
 	}

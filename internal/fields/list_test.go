@@ -20,6 +20,37 @@ func mustList(t testing.TB, text string) *List {
 	return l
 }
 
+func TestAListOfTheWholeValueCutsNothing(t *testing.T) {
+	l := mustList(t, "header.a | *")
+	for _, value := range []string{"\xc8\x01", "text", "[1]", ` {"a": 1}`, ""} {
+		if got, ok := l.Cut(nil, []byte(value)); !ok || string(got) != value || l.Warning() != "" {
+			t.Errorf("%q becomes %q, %v, with the warning %q", value, got, ok, l.Warning())
+		}
+	}
+	field := Name{In: Value, Path: []string{"a", "b"}}
+	if !l.Shows(field) || !l.ShowsWhole(field) || !l.ShowsHeader("a") || l.ShowsHeader("b") {
+		t.Error("the list must show every field, and only its own header")
+	}
+}
+
+func TestTheWholeValueIsShownOnlyIfAllEntriesNameIt(t *testing.T) {
+	for _, c := range []struct{ named, matched, want string }{
+		{"*|header.a", "*|header.a|header.b", "*|header.a"},
+		{"*|header.a", "id|header.a", "header.a|value.id"},
+		{"id", "*", "value.id"},
+		{"*", "header.a", ""},
+	} {
+		pattern := Pattern{Matches: func(string) bool { return true }, List: mustList(t, c.matched)}
+		p := NewProjections(map[string]*List{"t": mustList(t, c.named)}, []Pattern{pattern}, nil)
+		if got := p.Of("t").String(); got != c.want || p.CutsValues("t") == strings.HasPrefix(c.want, "*") {
+			t.Errorf("%+v: got %q, and cuts values: %v", c, got, p.CutsValues("t"))
+		}
+		if p.CutsValues("other") == strings.HasPrefix(c.matched, "*") {
+			t.Errorf("%s alone cuts values: %v", c.matched, p.CutsValues("other"))
+		}
+	}
+}
+
 func TestCut(t *testing.T) {
 	l := mustList(t, "id | address.city|items[*].sku|value.key|who")
 	for value, want := range map[string]string{

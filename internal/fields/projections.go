@@ -78,6 +78,17 @@ func (p *Projections) Has(topic string) bool {
 	return slices.ContainsFunc(p.patterns, func(pattern Pattern) bool { return pattern.Matches(topic) })
 }
 
+// CutsValues reports whether a topic or mapping has a projection that hides a part of its values.
+func (p *Projections) CutsValues(topic string) bool {
+	if p == nil {
+		return false
+	}
+	if list, isNamed := p.named[topic]; isNamed {
+		return list != nil && list.CutsValues()
+	}
+	return slices.ContainsFunc(p.patterns, func(pattern Pattern) bool { return pattern.List.CutsValues() && pattern.Matches(topic) })
+}
+
 // Names returns the topics that are projected by name and the projected mappings, sorted.
 func (p *Projections) Names() []string {
 	if p == nil {

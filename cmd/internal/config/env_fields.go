@@ -118,6 +118,11 @@ func (c *Config) FieldWarnings(served func() []string) (all []port.TopicWarning)
 	return all
 }
 
+// hidesMoreThanSource reports whether a mapping hides something of which its source hides nothing.
+func (c *Config) hidesMoreThanSource(m *bridge.Mapping) bool {
+	return c.Fields.Has(m.Name) && !c.Fields.Has(m.Source) || c.Fields.CutsValues(m.Name) && !c.Fields.CutsValues(m.Source)
+}
+
 // fieldExposures finds mappings whose hidden fields everybody may read in their source, or that only seem projected.
 func (c *Config) fieldExposures(where string) (all []Exposure) {
 	for _, m := range c.Mappings {
@@ -129,7 +134,7 @@ func (c *Config) fieldExposures(where string) (all []Exposure) {
 			})
 		}
 		anonymous, _ := c.Anonymous.InTopic(m.Source)
-		if open := c.Auth == nil && c.Webhook == nil || len(anonymous) > 0; open && c.Fields.Has(m.Name) && !c.Fields.Has(m.Source) {
+		if open := c.Auth == nil && c.Webhook == nil || len(anonymous) > 0; open && c.hidesMoreThanSource(m) {
 			all = append(all, Exposure{
 				Where: where, Warn: true,
 				What:   "the fields that " + m.Name + " hides can be read in " + m.Source + " without a token",

@@ -24,6 +24,8 @@ func TestFields(t *testing.T) {
 	for text, want := range map[string]string{
 		" orders = id | state, mine=margin": " all=value.id|value.state, mine=value.margin, orders=value.id|value.state, false",
 		"mine=id":                           " mine=value.id, true",
+		"orders=*|header.h,mine=id":         " all=*|header.h, mine=value.id, orders=*|header.h, true",
+		"orders=*|header.h":                 " all=*|header.h, mine=*|header.h, orders=*|header.h, false",
 	} {
 		env[name] = text
 		setEnv(t, env)

@@ -110,7 +110,7 @@ func (s *misconfigurations) bypassed(c *Config, ofUsers, anonymous []string) {
 			}
 			for _, all := range slices.Concat(ofUsers, anonymous) {
 				// A source that is cut may show to all what is public of each row.
-				if all == "/"+m.Name+"/*" || all == "/"+m.Source+"/*" && !c.Fields.Has(m.Source) {
+				if all == "/"+m.Name+"/*" || all == "/"+m.Source+"/*" && !c.Fields.CutsValues(m.Source) {
 					s.add("TIDEWIRE_USER_SUB", "Remove "+all+", unless the rows are public", "%s gives users their own rows, but %s gives them all rows", own, all)
 				}
 			}
@@ -121,7 +121,7 @@ func (s *misconfigurations) bypassed(c *Config, ofUsers, anonymous []string) {
 // onlyAuthor finds a projection that was meant to add the author, but hides all else.
 func (s *misconfigurations) onlyAuthor(name string, list *fields.List) {
 	if list.String() == "header."+bridge.HeaderUser {
-		s.add("TIDEWIRE_FIELDS", "Name the fields too, as in text|"+list.String(), "%s shows only its authors, so clients get {} for each value", name)
+		s.add("TIDEWIRE_FIELDS", "Name the fields too, as in text|"+list.String()+", or * for the whole value", "%s shows only its authors, so clients get {} for each value", name)
 	}
 }
 

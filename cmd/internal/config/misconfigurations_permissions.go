@@ -121,7 +121,7 @@ func (s *misconfigurations) inRules(c *Config, forAll []string) {
 		}
 		target, topic := rule.Target()
 		open := []string{"/" + topic + "/*"}
-		if m := c.mappingNamed(topic); m != nil && !c.Fields.Has(m.Source) { // a source that is cut may be public
+		if m := c.mappingNamed(topic); m != nil && !c.Fields.CutsValues(m.Source) { // a source that is cut may be public
 			open = append(open, "/"+m.Source+"/*")
 		}
 		for _, all := range open {

@@ -319,7 +319,7 @@ func (e *explanation) show(topic string, keys [][]byte, why string, room *int) {
 	if *room < 0 {
 		e.note("", "the record is too long to test filters with it")
 	}
-	if list := e.Config.Fields.Of(topic); list != nil && e.record.Value != nil {
+	if list := e.Config.Fields.Of(topic); list != nil && list.CutsValues() && e.record.Value != nil {
 		if cut, ok := list.Cut(nil, e.record.Value); ok {
 			e.note("", "clients see %s", cut)
 		} else {

@@ -23,7 +23,7 @@ import (
 
 // startChat starts two voters and an edge node. The topic chat and its mapping all show the author. The topic cut has a
 // projection that names the node's other headers, and plain has none. Everybody may read them.
-func startChat(t *testing.T) *aCluster {
+func startChat(t *testing.T, changes ...func(*config.Config)) *aCluster {
 	k := &aKafka{brokers: kafkatest.Fake(t).Brokers()}
 	for _, topic := range []string{"chat", "cut", "plain"} {
 		k.create(t, topic, 1, map[string]string{"cleanup.policy": "compact"})
@@ -41,6 +41,9 @@ func startChat(t *testing.T) *aCluster {
 		cfg.Fields = fieldLists(t, map[string]string{
 			"chat": others + "|header.tidewire-user", "all": "text|header.tidewire-user", "cut": others,
 		})
+		for _, change := range changes {
+			change(cfg)
+		}
 	})
 	c.addEdge("e1")
 	return c
@@ -183,6 +186,42 @@ func TestNoClientSetsOrRemovesTheAuthor(t *testing.T) {
 		ofEva := &cf.FilterNode{Key: bridge.HeaderUser, Cmp: "eq", Val: "eva"}
 		if got := slices.Sorted(maps.Keys(authorsOf(t, publicationsOf(t, c.addr(0), "/chat/*", ofEva, 2)))); !slices.Equal(got, []string{"near", "posted"}) {
 			t.Errorf("an SDK's filter for the author selects %v", got)
+		}
+	})
+}
+
+func TestAProjectionOfTheWholeValueShowsTheAuthorOfBytesAndText(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		c := startChat(t, func(cfg *config.Config) {
+			cfg.Fields = fieldLists(t, map[string]string{"chat": "*|header.tidewire-user", "all": "*|header.tidewire-user"})
+		})
+		began := time.Now().UnixMilli()
+		eva := dial(t, c.addr(2)).logIn("eva", mayPublish("/chat/*"))
+		eva.pub("/chat/line", "1", `,"b64":"yAE=","headers":{"hidden":"1"},"ack":"replicated"`)
+		eva.pub("/chat/notice", "2", `,"text":"hi","ack":"replicated"`)
+		eva.refused("bad_request", `"op":"pub","subject":"/chat/line","data":{},"edit":true`) // It would erase the header.
+		_ = eva.c.CloseNow()
+		c.waitIngested("chat")
+		for _, from := range []string{"the cache", "Kafka"} {
+			for _, node := range []int{0, 2} {
+				for _, prefix := range []string{"/chat/", "/all/x/"} {
+					for route, msgs := range readEveryWay(t, c.addr(node), prefix, began) {
+						if got := authorsOf(t, msgs); !maps.Equal(got, map[string]string{"line": "eva", "notice": "eva"}) {
+							t.Errorf("%s of %s from %s on node %d has %v", route, prefix, from, node, got)
+						}
+						for _, m := range msgs {
+							if route != "an SDK" && string(m.B64) != "\xc8\x01" && (m.Text == nil || *m.Text != "hi") {
+								t.Errorf("%s of %s from %s on node %d lacks the value of %s", route, prefix, from, node, m.Subject)
+							}
+						}
+					}
+				}
+			}
+			c.waitEvicted("chat", "all")
+		}
+		if omitted := c.nodes[0].node.bridge.Unlisted(); len(omitted) > 0 {
+			t.Errorf("the node reports the records as omitted: %v", omitted)
 		}
 	})
 }

@@ -38,7 +38,7 @@ func (c *catalogue) Model(ctx context.Context, topic string) (describe.Model, er
 	if m == nil {
 		return describe.Model{}, err
 	}
-	if shown != nil {
+	if shown != nil && shown.CutsValues() {
 		root, types := shown.CutSchema(m.Root, m.Types)
 		return describe.Model{Root: root, Types: types, Cut: true}, nil
 	}

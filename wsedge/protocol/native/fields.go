@@ -15,14 +15,17 @@ func (e *FrameEncoder) Only(lists *fields.Projections) *FrameEncoder {
 }
 
 // Cuts reports whether the encoder hides fields of a topic.
-func (e *FrameEncoder) Cuts(topic string) bool { return e.lists.Has(topic) }
+func (e *FrameEncoder) Cuts(topic string) bool { return e.lists.CutsValues(topic) }
+
+// Projects reports whether the encoder hides fields or headers of a topic.
+func (e *FrameEncoder) Projects(topic string) bool { return e.lists.Has(topic) }
 
 // appendListed appends the listed part of a record's value and headers. In the place of a value that
 // cannot be cut it says that the key has left, so that no list keeps the key's previous value.
 // That keeps its author, because a client could otherwise publish without one.
 func appendListed(dst []byte, format Format, list *fields.List, r *bridge.Record) []byte {
 	value, isCut := r.Value, true
-	if value != nil {
+	if value != nil && list.CutsValues() {
 		value, isCut = list.Cut(make([]byte, 0, min(len(value), 512)), value)
 	}
 	var headers []bridge.Header
