@@ -375,7 +375,7 @@ func (p *publishing) produce(ctx context.Context, tp TopicPartition, req Publish
 	if req.User != "" {
 		r.Headers = append(r.Headers[:len(r.Headers):len(r.Headers)], Header{Key: HeaderUser, Value: []byte(req.User)})
 	}
-	if req.Mid != "" {
+	if req.Mid != "" || req.User != "" {
 		r.Headers = append(r.Headers, Header{Key: HeaderFor, Value: ledger.WrittenFor(tp.Topic, r)})
 	}
 	lp := p.ledgerOf(tp)

@@ -214,6 +214,11 @@ func (m *Mapping) HasState() bool { return m.hasState }
 // Uses reports whether a mapping's template uses the Kafka key, and whether it uses fields of the value.
 func (m *Mapping) Uses() (keys, values bool) { return m.usesKey, m.usesValue }
 
+// UsesHeader reports whether a mapping's template uses the header with this name.
+func (m *Mapping) UsesHeader(name string) bool {
+	return slices.ContainsFunc(m.parts, func(p templatePart) bool { return p.from == fromHeader && p.header == name })
+}
+
 // Fingerprint returns a text that two mappings share only if they build the same keys. Nodes of different releases
 // compare its hash, so its format must not change. The format is the %#v form of the types as they were in the first
 // release, including their names.

@@ -34,6 +34,9 @@ func (b *Replica) keySettings(t keyoffsets.Topic) string {
 	if _, usesValues := m.Uses(); usesValues {
 		text += fmt.Sprintf(" values %t %q", d.ValuesWithSchema, d.Name)
 	}
+	if m.UsesHeader(port.HeaderUser) {
+		text += d.AuthorsMark()
+	}
 	return text + fmt.Sprintf(" mapping %q %q", m.Fingerprint(), m.Revision())
 }
 
@@ -55,6 +58,9 @@ func (p *Partition) identityAt(revision port.Revision, id epochID) []byte {
 	b := fmt.Appendf(nil, "%d %q %d %v %t %t %q", revision, p.TP.Topic, p.TP.Partition, id, d.KeysWithSchema, d.ValuesWithSchema, d.Name)
 	if p.mappedView != nil {
 		b = fmt.Appendf(b, " %q %v %v", p.From.Topic, p.mappedView.mapping.Fingerprint(), p.mappedView.mapping.Revision())
+		if p.mappedView.mapping.UsesHeader(port.HeaderUser) {
+			b = append(b, d.AuthorsMark()...)
+		}
 	}
 	return b
 }

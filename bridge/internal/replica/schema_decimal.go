@@ -1,12 +1,9 @@
 package replica
 
 import (
-	"bytes"
 	"encoding/binary"
 	"slices"
-	"strings"
 
-	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
@@ -93,25 +90,4 @@ func (d *Decoder) withoutDecimalLength(find Finder, isKey bool, written []byte) 
 		}
 	}
 	return written, false
-}
-
-// hasCopiedHeaders reports whether a record's headers belong to another record. A stream processor copies them to what
-// it writes with its own serializer.
-func hasCopiedHeaders(topic string, r *port.Record) bool {
-	var writtenFor []byte
-	for _, h := range r.Headers {
-		if h.Key == port.HeaderFor {
-			writtenFor = h.Value
-		}
-	}
-	if writtenFor == nil { // A publish without a message id has no such header.
-		return false
-	}
-	// MirrorMaker keeps a record's bytes, but by default puts the source cluster's name and a dot before the topic's.
-	for hasMore := true; hasMore; _, topic, hasMore = strings.Cut(topic, ".") {
-		if bytes.Equal(writtenFor, ledger.WrittenFor(topic, *r)) {
-			return false
-		}
-	}
-	return true
 }

@@ -256,9 +256,9 @@ func (s *stateList) asState(tp port.TopicPartition) *port.State {
 	// The settings hash goes into HTTP ETags. It is set only if there are settings that the encoder does not already
 	// cover, so that most topics keep the ETags of earlier releases.
 	d := s.generation.decoder
-	if d.Name != "" || s.index.mapping != nil || d.KeysWithSchema {
+	if d.Name != "" || s.index.mapping != nil || d.KeysWithSchema || d.ChecksAuthors {
 		state.Settings = s.index.settingsHashFor(s.generation.hasRevisedRecords())
-		state.SameSettings = s.neverResynced && d.Name == ""
+		state.SameSettings = s.neverResynced && d.Name == "" && !d.ChecksAuthors
 	}
 	if s.generation.hasExtensions.Load() {
 		state.Settings, state.SameSettings = state.Settings+extensionsMark, false

@@ -28,7 +28,7 @@ func (s *Service) settingsHash(topic string, m *mapping.Mapping) uint64 {
 	}
 	fmt.Fprint(h, s.cfg.Encoder.Settings(name))
 	d := s.replica.Decoder(topic)
-	fmt.Fprint(h, d.ValuesWithSchema, d.KeysWithSchema, d.Name)
+	fmt.Fprint(h, d.ValuesWithSchema, d.KeysWithSchema, d.Name+d.AuthorsMark())
 	return h.Sum64()
 }
 

@@ -11,6 +11,7 @@ import (
 func withDecoding(cfg *config.Config, c bridge.Config) (_ bridge.Config, registry *schema.Registry, err error) {
 	c.SchemaTopics = cfg.SchemaTopics()
 	c.SchemaKeys = cfg.SchemaKeys
+	c.ChecksAuthors = cfg.ChecksAuthors
 	if cfg.Patterns != nil {
 		c.SchemaPatterns = cfg.Patterns
 	}
