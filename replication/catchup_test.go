@@ -46,13 +46,17 @@ func TestNoNodeIsCaughtUpBeforeItHasAppliedTheLog(t *testing.T) {
 				c := newCluster(t, voters, 1, inMemory, withEdges)
 				resume := c.restartPaused()
 				defer resume()
-				e := c.edge("e1", nil)
-				all := map[catchingUp]*toy{e: e.toy}
+				all := map[catchingUp]*toy{}
 				for i, n := range c.nodes {
 					eventually(t, "there is a leader", func() bool { _, ok := n.Leader(0); return ok })
 					all[n] = c.toys[i]
 				}
-				for range 100 { // Views are exchanged several times in these ten seconds.
+				for step := range 100 { // Views are exchanged several times in these ten seconds.
+					// The edge comes later. A voter that admitted it would wait for the machine's mutex, and stop virtual time.
+					if step == 50 {
+						e := c.edge("e1", nil)
+						all[e] = e.toy
+					}
 					time.Sleep(100 * time.Millisecond)
 					for n := range all {
 						if ok, _ := n.CaughtUp(); ok || n.HasCaughtUp(0) {
