@@ -44,4 +44,6 @@ type Decision struct {
 	For   time.Duration
 	// Late means that the question would have timed out, had it not waited behind early ones.
 	Late bool
+	// Timely means that the service was asked, and has answered so soon that it has time for one more open question.
+	Timely bool
 }
