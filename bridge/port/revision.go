@@ -15,9 +15,12 @@ const (
 	// no longer assumes that a registry's bare Avro decimal lacks its length. It also knows the dates with which
 	// Debezium 3.8 writes infinity.
 	Revision2 Revision = 2
+	// Revision3 takes a registry's schema only from the context of the topic's own subject, and withholds the events of
+	// MongoDB under the format debezium unless their keys have a format.
+	Revision3 Revision = 3
 
 	// CurrentRevision is the Revision of this release.
-	CurrentRevision = Revision2
+	CurrentRevision = Revision3
 )
 
 // A HighestRevision is a Revision that only rises. Any goroutine may use it.

@@ -29,7 +29,7 @@ func TestPublishedKeys(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"subject": "x", "version": 1, "id": 5, "schema": s[1], "schemaType": s[0]})
 	}))
 	defer server.Close()
-	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,17 +8,19 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // newestModel is the description of a topic's values.
 type newestModel struct {
 	// mu is held during a request to the registry, so that other callers wait for the same answer.
-	mu    sync.Mutex
-	id    int
-	model *Model // nil: there is no schema, or it cannot be described
-	known bool   // the registry has answered at least once
-	err   error  // why the registry has never answered
-	until time.Time
+	mu      sync.Mutex
+	id      int
+	subject string // The id belongs to the context of this subject.
+	model   *Model // nil: there is no schema, or it cannot be described
+	known   bool   // the registry has answered at least once
+	err     error  // why the registry has never answered
+	until   time.Time
 }
 
 // modelRetry is the pause after a failed request to the registry.
@@ -37,11 +39,11 @@ func (r *Registry) Model(ctx context.Context, topic string) (*Model, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, writerLookupTimeout)
 	defer cancel()
-	found, err := r.toWrite(ctx, topic+"-value")
-	if err == nil && found.ID != n.id {
+	found, err := r.toWrite(ctx, port.TopicPart{Topic: topic})
+	if err == nil && (found.ID != n.id || found.Subject != n.subject) {
 		var s bridge.Schema
-		if s, err = r.whole(ctx, found.Schema); err == nil {
-			n.id = found.ID
+		if s, err = r.whole(ctx, found); err == nil {
+			n.id, n.subject = found.ID, found.Subject
 			n.model, _ = ModelOf(r.dialect(s), topic) // a schema that cannot be described counts as none
 		}
 	}

@@ -172,7 +172,7 @@ func TestModelOfATopic(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}})
 	if err != nil {
 		t.Fatal(err)
 	}

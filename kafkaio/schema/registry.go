@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/httpclient"
 	"github.com/tidewire/tidewire/internal/secret"
 )
@@ -29,8 +31,13 @@ type RegistryConfig struct {
 	Token     func(context.Context) (string, error)
 	Headers   func() http.Header // returns additional headers for each request; may be nil
 	Transport http.RoundTripper
-	// Pinned has the schemas to encode with, by subject, instead of the newest ones.
+	// KafkaID returns Kafka's cluster id, by which the registry tells topics of one name apart. If it is nil or
+	// returns nothing, the associations of all clusters count.
+	KafkaID func(context.Context) (string, error)
+	// Pinned has the schemas to encode with, by default subject, instead of the newest ones.
 	Pinned map[string]uint32
+	// WaivesConditions reports whether publishes to a topic are written although their schema has conditions. It may be nil.
+	WaivesConditions func(topic string) bool
 	// NamedUnions makes a record say which it is, if its Avro union has several.
 	NamedUnions bool
 	Log         zerolog.Logger
@@ -39,10 +46,12 @@ type RegistryConfig struct {
 // Registry is a client for a registry with Confluent's API.
 type Registry struct {
 	client      *sr.Client
+	kafkaID     func(context.Context) (string, error)
 	pinned      map[string]uint32
+	waives      func(topic string) bool
 	namedUnions bool
 	log         zerolog.Logger
-	newest      sync.Map // *newest by subject
+	newest      sync.Map // *newest by default subject
 	models      sync.Map // *newestModel by topic
 }
 
@@ -65,6 +74,9 @@ func NewRegistry(c RegistryConfig) (*Registry, error) {
 			CheckRedirect: httpclient.NoRedirects,
 		}),
 		sr.PreReq(func(r *http.Request) error { // for each request, because secrets may change
+			if query, ok := r.Context().Value(queryKey{}).(string); ok {
+				r.URL.RawQuery = query
+			}
 			if c.Headers != nil {
 				maps.Copy(r.Header, c.Headers())
 			}
@@ -83,7 +95,9 @@ func NewRegistry(c RegistryConfig) (*Registry, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Registry{client: client, pinned: c.Pinned, namedUnions: c.NamedUnions, log: c.Log}, nil
+	return &Registry{
+		client: client, kafkaID: c.KafkaID, pinned: c.Pinned, waives: c.WaivesConditions, namedUnions: c.NamedUnions, log: c.Log,
+	}, nil
 }
 
 // Schema implements bridge.Schemas.
@@ -95,56 +109,62 @@ func (r *Registry) Schema(ctx context.Context, id bridge.SchemaID) (bridge.Schem
 func (r *Registry) SchemaIn(ctx context.Context, subject string, id bridge.SchemaID) (bridge.Schema, error) {
 	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
 	defer cancel()
-	var found sr.Schema
+	var found registered
 	var err error
 	if n, ok := id.Number(); ok && n == 0 {
 		return bridge.Schema{}, fmt.Errorf("%w with id 0. If Apicurio's serializers write 8-byte ids, "+
 			"set apicurio.registry.as-confluent=true and apicurio.registry.use-id=contentId for them", bridge.ErrNoSchema)
 	} else if ok {
-		var by registered
-		by, err = r.byNumber(ctx, subject, int(n))
-		found = by.Schema
+		found, err = r.byNumber(ctx, subject, int(n))
 	} else {
-		var by sr.SubjectSchema
-		by, err = r.client.SchemaByGUID(ctx, id.String())
-		found = by.Schema
+		err = refused(r.client.Do(ctx, http.MethodGet, "/schemas/guids/"+id.String(), nil, &found))
 	}
 	if err != nil {
-		return bridge.Schema{}, refused(err)
+		return bridge.Schema{}, err
 	}
 	return r.whole(ctx, found)
 }
 
 // byNumber asks for a schema as Confluent's deserializers do: with the subject, by which the registry
-// chooses the context. The login may have rights for other subjects only, so a refused request is
-// repeated without.
+// chooses the context. A refused request is not repeated without it, because another context would answer.
 func (r *Registry) byNumber(ctx context.Context, subject string, n int) (found registered, err error) {
-	path := "/schemas/ids/" + strconv.Itoa(n)
 	if subject != "" {
-		err := r.client.Do(sr.WithParams(ctx, sr.Subject(subject)), http.MethodGet, path, nil, &found)
-		if !errors.Is(refused(err), ErrLogin) {
-			return found, err
-		}
+		ctx = sr.WithParams(ctx, sr.Subject(subject))
 	}
-	err = r.client.Do(ctx, http.MethodGet, path, nil, &found)
+	err = r.client.Do(ctx, http.MethodGet, "/schemas/ids/"+strconv.Itoa(n), nil, &found)
+	found.Subject = cmp.Or(found.Subject, subject)
+	answer, isAnswer := errors.AsType[*sr.ResponseError](err)
+	if err = refused(err); isAnswer && answer.StatusCode == http.StatusNotFound && answer.ErrorCode != 0 {
+		err = unknownIDError{err}
+	} else if subject != "" && errors.Is(err, ErrLogin) {
+		err = fmt.Errorf("%w: check the login, and let it read the subject %s", err, subject)
+	}
 	return found, err
 }
+
+// An unknownIDError is a port.ErrUnknownID with the registry's answer as its text.
+type unknownIDError struct{ error }
+
+func (unknownIDError) Unwrap() error { return port.ErrUnknownID }
 
 // registered is the registry's answer about a schema. Rules replaces the client library's rule set, which lacks the
 // rules that encrypt a whole value.
 type registered struct {
 	sr.Schema
-	ID    int     `json:"id"`
-	Rules ruleSet `json:"ruleSet"`
+	Subject string  `json:"subject"`
+	ID      int     `json:"id"`
+	Rules   ruleSet `json:"ruleSet"`
+	// topicSubject is the subject for which toWrite has asked. Subject may be another, or have a context in front.
+	topicSubject string
 }
 
 // whole returns a schema together with the schemas that it refers to.
-func (r *Registry) whole(ctx context.Context, found sr.Schema) (bridge.Schema, error) {
-	s := bridge.Schema{Type: found.Type.String(), Text: found.Schema}
+func (r *Registry) whole(ctx context.Context, found registered) (bridge.Schema, error) {
+	s := bridge.Schema{Type: found.Type.String(), Text: found.Schema.Schema}
 	size := len(s.Text)
 	seen := make(map[string]bool)
-	var collect func([]sr.SchemaReference) error // a schema comes after those that it refers to
-	collect = func(refs []sr.SchemaReference) error {
+	var collect func(string, []sr.SchemaReference) error // a schema comes after those that it refers to
+	collect = func(parent string, refs []sr.SchemaReference) error {
 		for _, ref := range refs {
 			if seen[ref.Name] {
 				continue
@@ -153,21 +173,22 @@ func (r *Registry) whole(ctx context.Context, found sr.Schema) (bridge.Schema, e
 			if len(seen) > maxReferences {
 				return fmt.Errorf("%w that can be used: the registered one refers to more than %d others", bridge.ErrNoSchema, maxReferences)
 			}
-			other, err := r.client.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), ref.Subject, ref.Version)
+			subject := inContextOf(parent, ref.Subject)
+			other, err := r.client.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), subject, ref.Version)
 			if err != nil {
 				return fmt.Errorf("referenced schema %q: %w", ref.Name, refused(err))
 			}
 			if size += len(other.Schema.Schema); size > bridge.MaxSchema {
 				break
 			}
-			if err := collect(other.References); err != nil {
+			if err := collect(cmp.Or(other.Subject, subject), other.References); err != nil {
 				return err
 			}
 			s.References = append(s.References, bridge.SchemaReference{Name: ref.Name, Text: other.Schema.Schema})
 		}
 		return nil
 	}
-	if err := collect(found.References); err != nil {
+	if err := collect(found.Subject, found.References); err != nil {
 		return bridge.Schema{}, err
 	}
 	if size > bridge.MaxSchema {
@@ -177,7 +198,7 @@ func (r *Registry) whole(ctx context.Context, found sr.Schema) (bridge.Schema, e
 }
 
 // ErrLogin: the registry refuses this node's login.
-var ErrLogin = errors.New("the schema registry refuses the login")
+var ErrLogin = fmt.Errorf("%w the login", port.ErrRegistryRefuses)
 
 // refused converts an error of the registry. It distinguishes final answers from a registry that
 // cannot answer now, or not to this node.

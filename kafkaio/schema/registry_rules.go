@@ -12,7 +12,7 @@ import (
 
 // Confluent's serializers apply the rules of the schema with which they write, and none of the schemas that it refers
 // to. Nodes run no rules, so they refuse to publish wherever those serializers would change the data, as by encrypting
-// or masking a field.
+// or masking a field, or would check it. Consumers may throw on a record that breaks a condition.
 
 type ruleSet struct {
 	DomainRules   []rule `json:"domainRules"`
@@ -29,16 +29,18 @@ type rule struct {
 	Disabled bool     `json:"disabled"`
 }
 
-// transforming returns the rules that make a client change what it writes. A kind, mode or place that is unknown here
+// forWrites returns the rules that a client applies to what it writes. A kind, mode or place that is unknown here
 // counts, and so does every type, because anybody can register an executor under a new name.
-func (s ruleSet) transforming() []rule {
+func (s ruleSet) forWrites() []rule {
 	if slices.Contains([]string{"NONE", "GATEWAY", "SERVER"}, s.EnableAt) {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Concat(s.DomainRules, s.EncodingRules), func(r rule) bool {
-		isOnlyACheck := r.Kind == "CONDITION" && !strings.Contains(strings.ToUpper(r.Type), "ENCRYPT")
-		return r.Disabled || r.Mode == "READ" || isOnlyACheck
-	})
+	return slices.DeleteFunc(slices.Concat(s.DomainRules, s.EncodingRules), func(r rule) bool { return r.Disabled || r.Mode == "READ" })
+}
+
+// isCondition reports whether a rule only checks a value.
+func (r rule) isCondition() bool {
+	return r.Kind == "CONDITION" && !strings.Contains(strings.ToUpper(r.Type), "ENCRYPT")
 }
 
 // selectsByTags reports whether a rule changes only the fields with its tags. Other types get the whole value.
@@ -46,25 +48,33 @@ func (r rule) selectsByTags() bool {
 	return len(r.Tags) > 0 && (strings.EqualFold(r.Type, "ENCRYPT") || strings.EqualFold(r.Type, "CEL_FIELD"))
 }
 
-// checkRules returns a refusal if a rule may change a part of a schema's values, and another error if that is unknown.
-func (r *Registry) checkRules(ctx context.Context, found registered) error {
-	rules := found.Rules.transforming()
+// checkRules returns a refusal if a rule may apply to a part of a schema's values, and another error if that is unknown.
+func (r *Registry) checkRules(ctx context.Context, topic string, found registered) error {
+	rules := found.Rules.forWrites()
+	if r.waives != nil && r.waives(topic) {
+		rules = slices.DeleteFunc(rules, rule.isCondition)
+	}
 	if len(rules) == 0 {
 		return nil
 	}
-	s, err := r.whole(ctx, found.Schema)
+	s, err := r.whole(ctx, found)
 	if err != nil {
 		return err
 	}
 	// A registry's default rules are in all its schemas, also in those that have no field to change.
 	isUsed := func(tag string) bool { return found.assignsTag(tag) || mayHaveTag(s, tag) }
-	for _, rule := range rules {
-		if !rule.selectsByTags() || slices.ContainsFunc(rule.Tags, isUsed) {
-			return refusal(fmt.Sprintf("has the rule %q, which changes what is written, and nodes run no rules: "+
-				"publish to another topic, and let a service with Confluent's serializer write this one", rule.Name))
+	rules = slices.DeleteFunc(rules, func(r rule) bool { return r.selectsByTags() && !slices.ContainsFunc(r.Tags, isUsed) })
+	if len(rules) == 0 {
+		return nil
+	}
+	const remedy = "publish to another topic, and let a service with Confluent's serializer write this one"
+	for _, rule := range rules { // A transformation is named first, because no waiver helps against it.
+		if !rule.isCondition() {
+			return refusal(fmt.Sprintf("has the rule %q, which changes what is written, and nodes run no rules: %s", rule.Name, remedy))
 		}
 	}
-	return nil
+	return refusal(fmt.Sprintf("has the rule %q, which is a condition for writes, and nodes run no rules: %s. "+
+		"If consumers can take records that break it, add %s/conditions=waive to TIDEWIRE_KAFKA_FORMATS", rules[0].Name, remedy, topic))
 }
 
 // assignsTag reports whether the schema's metadata gives a tag to any path.

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -34,7 +35,7 @@ func (a *registryAnswers) client(t *testing.T, pinned map[string]uint32) *Regist
 		err := json.NewEncoder(w).Encode(answer)
 		return w.Result(), err
 	})
-	r, err := NewRegistry(RegistryConfig{URLs: []string{"http://registry.invalid"}, Transport: transport, Pinned: pinned})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{"http://registry.invalid"}, Transport: withoutAssociations{transport}, Pinned: pinned})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,19 +104,23 @@ func TestPublishIsRefusedWhereARuleChangesIt(t *testing.T) {
 		"a custom executor":   {withRules(changed("ENCRYPT", "REDACT"), untagged), true},
 		"an encoding rule":    {withRules(`{"encodingRules":[{"name":"hide","kind":"TRANSFORM","type":"GZIP"}]}`, untagged), true},
 		"an unknown kind":     {withRules(masks("TRANSFORM", "NEW"), nil), true},
+		"a condition":         {withRules(masks("TRANSFORM", "CONDITION"), nil), true},
+		"a condition of all":  {withRules(`{"domainRules":[{"name":"hide","kind":"CONDITION","mode":"WRITE","type":"CEL"}]}`, untagged), true},
 		"no kind":             {withRules(masks(`"kind":"TRANSFORM",`, ""), nil), true},
 
-		"no rules":             {withRules("null", nil), false},
-		"disabled":             {withRules(changed(`"kind"`, `"disabled":true,"kind"`), nil), false},
-		"enabled nowhere":      {withRules(changed("{", `{"enableAt":"NONE",`), nil), false},
-		"for a gateway":        {withRules(changed("{", `{"enableAt":"GATEWAY",`), nil), false},
-		"only for reads":       {withRules(changed("WRITEREAD", "READ"), nil), false},
-		"a condition":          {withRules(masks("TRANSFORM", "CONDITION"), nil), false},
-		"a mask for reads":     {withRules(masks("WRITEREAD", "READ"), nil), false},
-		"a mask of other tags": {withRules(masks("PII", "PCI"), nil), false},
-		"a migration":          {withRules(masks("domainRules", "migrationRules"), nil), false},
-		"another tag":          {withRules(changed("PII", "PCI"), nil), false},
-		"no field with a tag":  {withRules(encryptPII, untagged), false},
+		"no rules":                {withRules("null", nil), false},
+		"disabled":                {withRules(changed(`"kind"`, `"disabled":true,"kind"`), nil), false},
+		"enabled nowhere":         {withRules(changed("{", `{"enableAt":"NONE",`), nil), false},
+		"for a gateway":           {withRules(changed("{", `{"enableAt":"GATEWAY",`), nil), false},
+		"only for reads":          {withRules(changed("WRITEREAD", "READ"), nil), false},
+		"a condition for reads":   {withRules(masks(`"TRANSFORM","mode":"WRITEREAD"`, `"CONDITION","mode":"READ"`), nil), false},
+		"a disabled condition":    {withRules(masks(`"TRANSFORM"`, `"CONDITION","disabled":true`), nil), false},
+		"a condition of no field": {withRules(masks("TRANSFORM", "CONDITION"), untagged), false},
+		"a mask for reads":        {withRules(masks("WRITEREAD", "READ"), nil), false},
+		"a mask of other tags":    {withRules(masks("PII", "PCI"), nil), false},
+		"a migration":             {withRules(masks("domainRules", "migrationRules"), nil), false},
+		"another tag":             {withRules(changed("PII", "PCI"), nil), false},
+		"no field with a tag":     {withRules(encryptPII, untagged), false},
 	} {
 		for _, pinned := range []map[string]uint32{nil, {"people-value": 7, "people-key": 7}} {
 			synctest.Test(t, func(t *testing.T) {
@@ -160,4 +165,25 @@ func TestNewEncryptionRuleEndsPublishes(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestWaiverCoversOnlyConditions(t *testing.T) {
+	const condition = `{"name":"positive","kind":"CONDITION","mode":"WRITEREAD","type":"CEL"}`
+	for _, c := range []struct{ rules, waived, want string }{
+		{`{"domainRules":[` + condition + `]}`, "", "add people/conditions=waive"},
+		{`{"domainRules":[` + condition + `]}`, "orders", "add people/conditions=waive"},
+		{`{"domainRules":[` + condition + `]}`, "people", "<nil>"},
+		{strings.Replace(encryptPII, "[", "["+condition+",", 1), "people", `"hide", which changes`},
+		{strings.Replace(encryptPII, "TRANSFORM", "CONDITION", 1), "people", `"hide", which changes`},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := (&registryAnswers{newest: withRules(c.rules, nil)}).client(t, nil)
+			r.waives = func(topic string) bool { return topic == c.waived }
+			for _, err := range publishBoth(t, r, passport, passport) {
+				if !strings.Contains(fmt.Sprint(err), c.want) {
+					t.Errorf("%v: %v", c, err)
+				}
+			}
+		})
+	}
 }

@@ -50,7 +50,7 @@ func TestAnswersOfRegistries(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestLastingFaultsOfRegistries(t *testing.T) {
 		t.Run(topic, func(t *testing.T) {
 			t.Parallel() // each is asked for again after a second
 			var log bytes.Buffer
-			r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport, Log: zerolog.New(&log),
+			r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}, Log: zerolog.New(&log),
 				Headers: func() http.Header { return http.Header{"X-Key": {secret}} }})
 			if err != nil {
 				t.Fatal(err)
@@ -127,7 +127,7 @@ func TestASubjectThatHasJustCome(t *testing.T) {
 		fmt.Fprint(w, `{"subject":"orders-value","version":1,"id":7,"schema":"\"int\""}`)
 	}))
 	defer server.Close()
-	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestDeletedReferences(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,17 +2,18 @@ package schema
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/jsontext"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/protoschema"
@@ -80,6 +81,7 @@ type newest struct {
 	since     time.Time // when that request ended
 	failed    error     // why no schema is known
 	hasWarned bool      // whether it was logged that the newest schema cannot be used
+	subject   string    // It is the subject of codec, whose id means nothing in another context.
 	codec
 }
 
@@ -125,7 +127,7 @@ func (r *Registry) Encode(ctx context.Context, topic string, json []byte) ([]byt
 	if !jsontext.Valid(json) {
 		return nil, &bridge.SchemaMismatchError{Err: errNotJSON}
 	}
-	return r.encode(ctx, topic+"-value", func(c codec) ([]byte, error) { return c.encodeValue(json) })
+	return r.encode(ctx, port.TopicPart{Topic: topic}, func(c codec) ([]byte, error) { return c.encodeValue(json) })
 }
 
 // encodeValue encodes the valid JSON of a value.
@@ -145,34 +147,31 @@ func (c *codec) encodeValue(json []byte) ([]byte, error) {
 // encode calls with for the newest schema of a subject. A client may know a newer schema than this
 // node. Because the client takes a schema mismatch for a final error, the registry is asked again
 // first.
-func (r *Registry) encode(ctx context.Context, subject string, with func(codec) ([]byte, error)) ([]byte, error) {
-	known, err := r.newestOf(ctx, subject, time.Time{})
+func (r *Registry) encode(ctx context.Context, part port.TopicPart, with func(codec) ([]byte, error)) ([]byte, error) {
+	known, err := r.newestOf(ctx, part, time.Time{})
 	if errors.As(err, new(*bridge.SchemaError)) {
 		// This error is final for the client too, and the schema may have been corrected by now.
-		known, err = r.newestOf(ctx, subject, time.Now())
+		known, err = r.newestOf(ctx, part, time.Now())
 	}
 	if err != nil {
 		return nil, err
 	}
 	b, mismatch := with(known)
-	if _, pinned := r.pinned[subject]; mismatch == nil || pinned {
+	if _, pinned := r.pinned[part.DefaultSubject()]; mismatch == nil || pinned {
 		return b, mismatch
 	}
-	newest, err := r.newestOf(ctx, subject, time.Now())
-	switch {
-	case err != nil:
+	newest, err := r.newestOf(ctx, part, time.Now())
+	if err != nil {
 		return nil, err
-	case newest.id == known.id:
-		return nil, mismatch
 	}
-	return with(newest)
+	return with(newest) // Even the same id may mean another schema now, if the topic's association has changed.
 }
 
 // EncodeKey implements bridge.Schemas. For clients a key is text, so it may represent a string or
 // other JSON. The encoded key must decode to the same text: the client may not have the right to
 // publish with another key.
 func (r *Registry) EncodeKey(ctx context.Context, topic string, key []byte) ([]byte, error) {
-	return r.encode(ctx, topic+"-key", func(c codec) ([]byte, error) { return c.encodeKey(key) })
+	return r.encode(ctx, port.TopicPart{Topic: topic, IsKey: true}, func(c codec) ([]byte, error) { return c.encodeKey(key) })
 }
 
 func (c *codec) encodeKey(key []byte) ([]byte, error) {
@@ -207,7 +206,8 @@ func (c *codec) encodeKey(key []byte) ([]byte, error) {
 
 // newestOf returns the schema to encode with for a subject. If after is not zero, the schema must
 // come from a request to the registry since that time; if that request fails, so does newestOf.
-func (r *Registry) newestOf(ctx context.Context, subject string, after time.Time) (codec, error) {
+func (r *Registry) newestOf(ctx context.Context, part port.TopicPart, after time.Time) (codec, error) {
+	subject := part.DefaultSubject()
 	known, _ := r.newest.LoadOrStore(subject, new(newest))
 	n := known.(*newest)
 	if !after.IsZero() {
@@ -231,18 +231,22 @@ func (r *Registry) newestOf(ctx context.Context, subject string, after time.Time
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writerLookupTimeout)
 	defer cancel()
 	n.asked = time.Now()
-	found, err := r.toWrite(ctx, subject)
+	found, err := r.toWrite(ctx, part)
+	if errors.As(err, new(refusal)) || found.topicSubject != "" && found.topicSubject != n.subject {
+		n.codec, n.subject = codec{}, found.topicSubject // Readers would look the previous id up in another context.
+	}
+	subject = cmp.Or(n.subject, subject)
 	if err == nil {
-		err = r.checkRules(ctx, found)
+		err = r.checkRules(ctx, part.Topic, found)
 		if errors.As(err, new(refusal)) || err != nil && uint32(found.ID) != n.id {
 			n.codec = codec{} // The previous schema would write in the clear what the rule may hide.
 		}
 	}
 	if err == nil && (n.write == nil || uint32(found.ID) != n.id) {
 		var s bridge.Schema
-		if s, err = r.whole(ctx, found.Schema); err == nil {
+		if s, err = r.whole(ctx, found); err == nil {
 			var c codec
-			if c, err = newCodec(found.ID, r.dialect(s), strings.HasSuffix(subject, "-key")); err == nil {
+			if c, err = newCodec(found.ID, r.dialect(s), part.IsKey); err == nil {
 				n.codec = c
 			} else if errors.As(err, new(refusal)) {
 				n.codec = codec{}
@@ -291,7 +295,8 @@ func (r refusal) Error() string { return string(r) }
 func noWriter(subject string, err error) error {
 	switch {
 	case errors.As(err, new(refusal)):
-		return &bridge.SchemaError{Err: fmt.Errorf("the schema of %s %w", subject, err)}
+		why, _ := errors.AsType[refusal](err)
+		return &bridge.SchemaError{Err: fmt.Errorf("the schema of %s %w", subject, why)}
 	case errors.Is(err, ErrLogin):
 		return &bridge.SchemaError{Err: ErrLogin}
 	case errors.Is(err, bridge.ErrNoSchema):
@@ -300,16 +305,28 @@ func noWriter(subject string, err error) error {
 	return fmt.Errorf("get the schema of %s: %w", subject, err)
 }
 
-// toWrite asks the registry for the schema to encode with for a subject.
-func (r *Registry) toWrite(ctx context.Context, subject string) (found registered, err error) {
-	id, pinned := r.pinned[subject]
-	if !pinned {
-		err = r.client.Do(ctx, http.MethodGet, "/subjects/"+url.PathEscape(subject)+"/versions/latest", nil, &found)
-		return found, refused(err)
+// toWrite asks the registry for the schema to encode a topic's keys or values with. The result has the topic's subject
+// even after an error, if that is known.
+func (r *Registry) toWrite(ctx context.Context, part port.TopicPart) (found registered, err error) {
+	subject, err := r.Subject(ctx, part)
+	if err != nil {
+		return found, err
 	}
-	if found, err = r.byNumber(ctx, subject, int(id)); errors.Is(refused(err), bridge.ErrNoSchema) {
-		found, err = r.byNumber(ctx, "", int(id)) // it may be registered for another subject
+	if id, pinned := r.pinned[part.DefaultSubject()]; pinned {
+		found, err = r.byNumber(ctx, subject.Name, int(id))
+		if errors.Is(err, port.ErrUnknownID) && !subject.IsAssociated {
+			found, err = r.byNumber(ctx, "", int(id)) // it may be registered for another subject
+		}
+		found.ID = int(id)
+	} else {
+		err = refused(r.client.Do(ctx, http.MethodGet, "/subjects/"+url.PathEscape(subject.Name)+"/versions/latest", nil, &found))
 	}
-	found.ID = int(id)
-	return found, refused(err)
+	found.topicSubject, found.Subject = subject.Name, cmp.Or(found.Subject, subject.Name)
+	return found, err
+}
+
+// CheckPublish returns the error that every publish to a topic would get for its keys or values, or nil.
+func (r *Registry) CheckPublish(ctx context.Context, part port.TopicPart) error {
+	_, err := r.newestOf(ctx, part, time.Time{})
+	return err
 }

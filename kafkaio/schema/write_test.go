@@ -166,7 +166,7 @@ func TestNewestSchemaOfATopic(t *testing.T) {
 	}))
 	defer server.Close()
 	var log bytes.Buffer
-	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport, Pinned: map[string]uint32{"pinned-value": 17}, Log: zerolog.New(&log)})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}, Pinned: map[string]uint32{"pinned-value": 17}, Log: zerolog.New(&log)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,7 +220,7 @@ func TestPublishWithASchemaNewerThanTheKnownOne(t *testing.T) {
 			_ = json.NewEncoder(rec).Encode(map[string]any{"subject": "orders-value", "version": version, "id": version, "schema": schema})
 			return rec.Result(), nil
 		})
-		r, err := NewRegistry(RegistryConfig{URLs: []string{"http://registry"}, Transport: registry, Log: zerolog.Nop()})
+		r, err := NewRegistry(RegistryConfig{URLs: []string{"http://registry"}, Transport: withoutAssociations{registry}, Log: zerolog.Nop()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -268,7 +268,7 @@ func TestPublishesWhileTheRegistryIsDown(t *testing.T) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
 	defer server.Close()
-	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: http.DefaultTransport})
+	r, err := NewRegistry(RegistryConfig{URLs: []string{server.URL}, Transport: withoutAssociations{http.DefaultTransport}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,7 +327,7 @@ func TestPublishThatNobodyCouldRead(t *testing.T) {
 		return w.Result(), nil
 	})
 	synctest.Test(t, func(t *testing.T) { // the clock stands still, so a busy machine does not reach the time limit first
-		r, err := NewRegistry(RegistryConfig{URLs: []string{"http://registry.invalid"}, Transport: registry})
+		r, err := NewRegistry(RegistryConfig{URLs: []string{"http://registry.invalid"}, Transport: withoutAssociations{registry}})
 		if err != nil {
 			t.Fatal(err)
 		}

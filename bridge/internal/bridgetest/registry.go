@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 )
 
 // SchemaRegistry is a registry whose schemas are texts, which stand before the values encoded with
@@ -54,9 +55,14 @@ func (f *SchemaRegistry) Schema(ctx context.Context, name bridge.SchemaID) (brid
 	case gone:
 		return bridge.Schema{}, ErrAway
 	case !ok:
-		return bridge.Schema{}, bridge.ErrNoSchema
+		return bridge.Schema{}, port.ErrUnknownID
 	}
 	return bridge.Schema{Type: "TEST", Text: text, References: []bridge.SchemaReference{{Name: "other", Text: "text"}}}, nil
+}
+
+// Subject answers as a registry without associations.
+func (f *SchemaRegistry) Subject(_ context.Context, part port.TopicPart) (port.RegistrySubject, error) {
+	return port.RegistrySubject{Name: part.DefaultSubject()}, nil
 }
 
 // SchemaIn answers as a registry without contexts.

@@ -33,8 +33,8 @@ func (b *Replica) Decoder(topic string) *Decoder {
 func (b *Replica) newDecoder(topic string) *Decoder {
 	d := &Decoder{Decoding: b.cfg.decoding(topic), topic: topic, schemas: b.schemas}
 	if b.cfg.Schemas != nil {
-		d.keyScope = sync.OnceValue(func() schemaScope { return b.schemas.scopes.add(topic + "-key") })
-		d.valueScope = sync.OnceValue(func() schemaScope { return b.schemas.scopes.add(topic + "-value") })
+		d.keyScope = sync.OnceValue(func() schemaScope { return b.schemas.scopes.add(port.TopicPart{Topic: topic, IsKey: true}) })
+		d.valueScope = sync.OnceValue(func() schemaScope { return b.schemas.scopes.add(port.TopicPart{Topic: topic}) })
 	}
 	return d
 }

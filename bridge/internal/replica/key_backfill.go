@@ -185,7 +185,7 @@ func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offs
 		}
 		records, lacksSchema := f.b.schemas.decode(ctx, p, job.id.topic, fetched.Records)
 		// Everybody fetches a record whose key stays unknown. During an outage of the registry, that would be all records.
-		if lacksSchema && p.rekeys() && f.b.schemas.isUnreachable() {
+		if lacksSchema && p.rekeys() && (f.b.schemas.isUnreachable() || f.b.schemas.hasRefusals()) {
 			return errLacksSchema
 		}
 		k := p.keyBatchOf(job.series, covers, records)

@@ -27,7 +27,7 @@ func (s *Schemas) ShowsMore(k *KnownSchema, id port.SchemaID) bool {
 
 // Known returns the schemas that an id of the topic's values may mean. It does not ask the registry.
 func (d *Decoder) Known(id port.SchemaID) (known []*KnownSchema) {
-	s, ids := d.schemas, []port.SchemaID{d.Scoped(false, id), id}
+	s, ids := d.schemas, []port.SchemaID{d.Scoped(false, id), earlier(d.Scoped(false, id)), id}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, id := range ids {

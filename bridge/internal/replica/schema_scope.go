@@ -48,26 +48,39 @@ func (s schemaScope) with(id port.SchemaID) port.SchemaID {
 	return id
 }
 
-// schemaScopes makes scopes, and remembers their subjects. Any goroutine may use it.
-type schemaScopes struct {
-	subjects sync.Map // schemaScope → string
+// earlier returns the id under which releases before port.Revision3 store the schema of a scoped id: see
+// schema_earlier.go. The two differ in each bit of the subject's hash. Other ids stay as they are.
+func earlier(id port.SchemaID) port.SchemaID {
+	if hasMark(scopeMark, id) {
+		for i := len(scopeMark); i < len(schemaScope{}); i++ {
+			id[i] = ^id[i]
+		}
+	}
+	return id
 }
 
-// add returns the scope of a subject.
-func (s *schemaScopes) add(subject string) (scope schemaScope) {
-	sum := sha256.Sum256([]byte(subject))
-	n := copy(scope[:], scopeMark)
-	copy(scope[n:], sum[:])
-	s.subjects.Store(scope, subject)
+// schemaScopes makes scopes, and remembers what they stand for. Any goroutine may use it.
+type schemaScopes struct {
+	parts sync.Map // schemaScope → port.TopicPart
+}
+
+// add returns the scope of a topic's keys or values. It does not depend on their association, so that a node can find
+// their schemas in the log without the registry.
+func (s *schemaScopes) add(part port.TopicPart) (scope schemaScope) {
+	sum := sha256.Sum256([]byte(part.DefaultSubject()))
+	for i := copy(scope[:], scopeMark); i < len(scope); i++ {
+		scope[i] = ^sum[i-len(scopeMark)]
+	}
+	s.parts.Store(scope, part)
 	return scope
 }
 
-// split returns the id in the records and the subject that a scoped id stands for. It returns
-// other ids as they are, without a subject.
-func (s *schemaScopes) split(id port.SchemaID) (plain port.SchemaID, subject string) {
-	found, ok := s.subjects.Load(schemaScope(id[:12]))
+// split returns the id in the records, and the keys or values that a scoped id stands for. It returns
+// other ids as they are, without a topic.
+func (s *schemaScopes) split(id port.SchemaID) (plain port.SchemaID, part port.TopicPart) {
+	found, ok := s.parts.Load(schemaScope(id[:12]))
 	if !ok {
-		return id, ""
+		return id, part
 	}
-	return withoutScope(id), found.(string)
+	return withoutScope(id), found.(port.TopicPart)
 }

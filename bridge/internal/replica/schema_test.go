@@ -166,8 +166,8 @@ func TestSchemaThatARegistryLacksAtFirst(t *testing.T) {
 		n.TopicsChanged(TopicMap("orders", 1, 1))
 		n.TakeLead()
 		k.Write(Orders0, "", Written(1, "a"))
-		const perAttempt = 2 // An attempt asks with the subject, and then without it.
-		Eventually(t, func() bool { return f.Questions(1) == perAttempt }, func() string { return "there was no request to the registry" })
+		const perAttempt = 2 // The last attempt asks with the subject, and then without it.
+		Eventually(t, func() bool { return f.Questions(1) == 1 }, func() string { return "there was no request to the registry" })
 		time.Sleep(50 * time.Millisecond)
 		f.Do(func() { f.By[1] = "A" })
 		n.WantShown(Orders0, "A(a)@1,1")

@@ -20,6 +20,8 @@ type schemaUse struct {
 	ID     port.SchemaID `json:"ID"`
 	Key    bool          `json:"Key,omitempty"`
 	Missed bool          `json:"Missed"` // Missed means that the schema was unavailable when an index needed it.
+	// Checked means that no record was indexed with the schema of another context: see schemas_earlier.go.
+	Checked bool `json:"Checked,omitempty"`
 }
 
 // maxUsedSchemas limits the size of usedSchemas, because values that were written without a schema can look like any
@@ -38,9 +40,19 @@ func (u *usedSchemas) merge(uses []schemaUse) {
 	for _, use := range uses {
 		if i := indexOfSchema(u.all, use.ID, use.Key); i >= 0 {
 			u.all[i].Missed = u.all[i].Missed || use.Missed
+			u.all[i].Checked = u.all[i].Checked && use.Checked
 		} else if len(u.all) < maxUsedSchemas {
 			u.all = append(u.all, use)
 		}
+	}
+}
+
+// setChecked flags a schema of the set as checked.
+func (u *usedSchemas) setChecked(use schemaUse) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if i := indexOfSchema(u.all, use.ID, use.Key); i >= 0 {
+		u.all[i].Checked = true
 	}
 }
 

@@ -40,7 +40,10 @@ func serveRegistry(t *testing.T, registry http.Handler) *schema.RegistryConfig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := &http.Server{Handler: registry}
+	mux := http.NewServeMux()
+	mux.Handle("/", registry)
+	mux.Handle("/associations/", http.NotFoundHandler())
+	server := &http.Server{Handler: mux}
 	go func() { _ = server.Serve(l) }()
 	transport := &http.Transport{DialContext: simnet.DialContext}
 	t.Cleanup(func() { transport.CloseIdleConnections(); _ = server.Close() })

@@ -81,7 +81,10 @@ func checkLibraryCases(t *testing.T, lines []byte) {
 
 // RoundTrip answers as a registry that has the case's schema for every subject and id.
 func (c *libraryCase) RoundTrip(q *http.Request) (*http.Response, error) {
-	answer := c.Schema
+	var answer any = c.Schema
+	if strings.HasPrefix(q.URL.Path, "/associations/") {
+		answer = []any{}
+	}
 	if strings.HasPrefix(q.URL.Path, "/subjects/referenced/") {
 		answer = c.Referenced
 	}

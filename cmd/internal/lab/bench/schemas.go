@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -53,7 +54,11 @@ func (w *written) registry() (_ *http.Server, url string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	srv := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(to http.ResponseWriter, _ *http.Request) {
+	srv := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/associations/") {
+			http.NotFound(to, r)
+			return
+		}
 		to.Header().Set("Content-Type", "application/json")
 		_, _ = to.Write(answer)
 	})}
