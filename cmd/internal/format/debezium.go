@@ -48,12 +48,17 @@ func (c *conversion) rowIn(value []byte) ([]byte, error) {
 	if c.origin == fromMongoDB || !isEnvelope && (e.wrapped || e.mayBeEnvelope()) {
 		c.revise()
 	}
+	isFlat := err == nil && !isEnvelope && c.isFlatEnvelope(json, &e)
 	switch {
 	case err != nil:
 		return nil, err
+	case c.refusesDocuments && (isEnvelope || isFlat) && e.showsMongoDB(json):
+		c.notice(unreadDocuments)
+		c.met.Raise(port.Revision3)
+		return nil, errDocumentKey
 	case isEnvelope:
 		return c.after(json, &e)
-	case c.isFlatEnvelope(json, &e):
+	case isFlat:
 		c.revise()
 		return c.after(json, &e)
 	case string(e.deleted) == `"true"` || string(e.deleted) == "true":

@@ -53,7 +53,8 @@ type Topic struct {
 	json       schema.ConnectJSON
 	files      Files
 
-	hasDocumentKeys bool // The keys are those of MongoDB's documents.
+	hasDocumentKeys  bool // The keys are those of MongoDB's documents.
+	refusesDocuments bool // The format is debezium, and nothing says how to read the keys of MongoDB's events.
 
 	revised atomic.Bool // see revise
 
@@ -74,10 +75,11 @@ type conversion struct {
 // New returns the converter for a format of keys and one of values, which IsKey, IsValue or FileType accept.
 // An empty one leaves that part as it is, but a table's keys are read like its values.
 func New(key, value string, registry bool) *Topic {
+	refusesDocuments := key == "" && value == Debezium
 	if key == "" && IsTable(value) {
 		key = Connect
 	}
-	t := &Topic{key: key, value: value, registry: registry}
+	t := &Topic{key: key, value: value, registry: registry, refusesDocuments: refusesDocuments}
 	if window, inner, _ := strings.Cut(key, ":"); windows[window] > 0 {
 		t.window, t.key = windows[window], inner
 	}
@@ -96,6 +98,9 @@ func New(key, value string, registry bool) *Topic {
 	t.RecordFormat = port.RecordFormat{
 		Name: key + "=" + value, Convert: t.convert, HasWindow: t.window > 0, Revision: t.met.Load,
 		Key: decoding(key, t.key == Connect || t.key == "schema"), Value: decoding(value, IsTable(value)),
+	}
+	if key == Connect && value == Debezium && !refusesDocuments { // The default for keys has this name too.
+		t.Name += " with documents"
 	}
 	if !IsTable(value) {
 		t.KeyName = key
@@ -126,6 +131,10 @@ func (t *Topic) convert(topicID port.TopicID, r port.Record, find func(port.Sche
 	if t.Value != port.Unchanged && r.Value != nil {
 		if r.Value, err = read("value", c.readValue, r.Value, ofValues, t.files.Value == nil); errors.Is(err, errNoRow) {
 			r.Key = withheld // it is about the whole table: all its readers get a gap
+			return r, err
+		}
+		if errors.Is(err, errDocumentKey) {
+			r.Key, r.Headers = withheld, withoutOwnHeaders(r.Headers)
 			return r, err
 		}
 	}

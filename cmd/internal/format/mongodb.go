@@ -2,6 +2,7 @@ package format
 
 import (
 	"bytes"
+	"errors"
 	"regexp"
 
 	"github.com/tidewire/tidewire/bridge/port"
@@ -22,6 +23,27 @@ func (e *event) isFromMongoDB() bool {
 	connector := field(e.source, "connector")
 	return connector == nil || string(connector) == `"mongodb"`
 }
+
+// showsMongoDB is like isFromMongoDB, but is false for an envelope that may be a table's, such as a deletion without a
+// source. It also knows an envelope after Kafka Connect's Flatten.
+func (e *event) showsMongoDB(envelope []byte) bool {
+	for _, connector := range [][]byte{
+		field(e.source, "connector"), field(envelope, "source.connector"), field(envelope, "source_connector"),
+	} {
+		if connector != nil {
+			return string(connector) == `"mongodb"`
+		}
+	}
+	isText := func(row []byte) bool { return !isObject(row) && isObject(openDocument(row)) }
+	return isText(e.before) || isText(e.after) || field(envelope, "updateDescription") != nil
+}
+
+// The key of the document anna would be read as "anna" with the quotes, which is the subject of another user.
+var errDocumentKey = errors.New("it is an event of MongoDB, and the format debezium does not say how to read its key: " +
+	"in TIDEWIRE_KAFKA_FORMATS, give the topic the format mongodb, or add topic/key=mongodb")
+
+const unreadDocuments notice = "topic %s has events of MongoDB, which apps do not get until their keys have a format: " +
+	"write %[1]s=mongodb in TIDEWIRE_KAFKA_FORMATS, or add %[1]s/key=mongodb if apps need Extended JSON in values"
 
 // stringOrNonFinite matches strings too, so that the words inside them are passed over.
 var stringOrNonFinite = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?Infinity|NaN`)

@@ -88,7 +88,7 @@ func TestNotices(t *testing.T) {
 		{[]string{`{"id":"1"}`}, withoutDocument, "post_image"},
 		{[]string{`{"id":"1"}`}, document(`{"_id": 1,"id": "2"}`), "[]"},
 	} {
-		topic := New("", Debezium, false)
+		topic := New(Connect, Debezium, false)
 		for _, key := range c.keys {
 			_, _ = topic.Convert(unknownTopic, port.Record{Key: []byte(key), Value: []byte(c.value)}, nil)
 		}
@@ -101,7 +101,7 @@ func TestNotices(t *testing.T) {
 func TestTombstoneHasTheSubjectOfItsRow(t *testing.T) {
 	key := []byte(`{"id":"\"anna\""}`)
 	for _, value := range []string{document(`{}`), `{"op":"d","before":{"id":"\"anna\""}}`, `{"id":"\"anna\""}`} {
-		topic := New("", Debezium, false)
+		topic := New(Connect, Debezium, false)
 		row, _ := topic.Convert(unknownTopic, port.Record{Key: key, Value: []byte(value)}, nil)
 		if tombstone, _ := topic.Convert(unknownTopic, port.Record{Key: key}, nil); string(tombstone.Key) != string(row.Key) {
 			t.Errorf("%s has the key %s, and its tombstone %s", value, row.Key, tombstone.Key)
@@ -128,6 +128,9 @@ func TestRevisedRecords(t *testing.T) {
 		{"windowed=", "anna" + end + start, "", true},
 	} {
 		key, value, _ := strings.Cut(c.name, "=")
+		if value == Debezium {
+			key = "" // The name has the default for its keys.
+		}
 		topic := New(key, value, false)
 		_, _ = topic.Convert(unknownTopic, port.Record{Key: []byte(c.key), Value: []byte(c.value)}, nil)
 		if topic.Name != c.name || topic.Revised() != c.revised {

@@ -151,7 +151,7 @@ func TestRevisionOfTextKeys(t *testing.T) {
 		{"=mongodb", `{"id":"20E-1"}`, document(row), "20E-1", 2},
 		{"=mongodb", `{"id":"[1, 2]"}`, document(row), "[1, 2]", 2},
 		{"=debezium", `{"id":"20E-1"}`, "null", "20E-1", 2},
-		{"=debezium", `{"id":"\"anna\""}`, document(row), `"anna"`, 2},
+		{"connect=debezium", `{"id":"\"anna\""}`, document(row), `"anna"`, 2},
 		{"=debezium", `{"id":"20E-1"}`, row, "20E-1", 0},
 		{"=debezium", `{"id":"2"}`, "null", "2", 0},
 		{"=mongodb", `{"id":"\"20E-1\""}`, document(row), "20E-1", 0},

@@ -49,6 +49,9 @@ func (c *conversion) usualChange(value []byte) (row []byte, isUsual bool) {
 	default:
 		return nil, false
 	}
+	if c.refusesDocuments && bytes.Contains(e.source, []byte("mongodb")) && e.showsMongoDB(nil) {
+		return nil, false // A transformation has made an object of the document, and has left its key as it was.
+	}
 	c.origin = fromTable
 	return row, true
 }
@@ -70,7 +73,9 @@ func usualEnvelope(b []byte) (e event, ok bool) {
 			field = &e.after
 		case "op":
 			field = &e.op
-		case "source", "transaction", "ts_ms", "ts_us", "ts_ns":
+		case "source":
+			field = &e.source
+		case "transaction", "ts_ms", "ts_us", "ts_ns":
 		default:
 			return e, false
 		}
