@@ -77,6 +77,7 @@ type Config struct {
 	Patterns       *FormatPatterns // of Formats and SchemaKeys; nil: there are none
 	Records        *RecordFormats  // nil: no format converts records
 	formatEntries  []formatEntry   // all of them, as they were given
+	waivers        []formatEntry   // These entries waive the conditions of schemas.
 	Decimals       []formatEntry   // These are the entries topic/decimal=, which formatEntries lacks: see DecimalLength.
 	Mappings       []*bridge.Mapping
 	Fields         *fields.Projections    // what clients see of topics and mappings
@@ -232,6 +233,9 @@ func (e *env) parse() (Config, error) {
 	e.checkProtectingValues(&c, &p)
 	e.parseRegistry(&c, &p)
 	e.parseSchemaFiles(&c, &p)
+	if len(p) == 0 {
+		e.checkFormatEffects(&c, &p)
+	}
 	e.parseAudit(&c, &p)
 	e.parseTraces(&c)
 	if len(p) == 0 {

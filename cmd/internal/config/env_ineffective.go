@@ -47,7 +47,6 @@ func (i *ineffective) value(name, value, why string, args ...any) {
 // findIneffective checks a configuration that parse has accepted.
 func (e *env) findIneffective(c *Config) []IneffectiveSetting {
 	var i ineffective
-	e.ineffectiveFormats(c, &i)
 	e.ineffectiveSchemaFiles(c, &i)
 	e.ineffectiveState(c, &i)
 	e.ineffectiveRights(c, &i)
@@ -85,17 +84,6 @@ func (e *env) findIneffective(c *Config) []IneffectiveSetting {
 func isHTTPS(address string) bool {
 	u, err := url.Parse(address)
 	return err == nil && u.Scheme == "https"
-}
-
-// ineffectiveFormats finds formats for topics that clients can neither read nor write. If topics
-// are selected by expressions, only Kafka knows whether a topic exists: see FormatsWithoutTopic.
-func (e *env) ineffectiveFormats(c *Config, i *ineffective) {
-	for _, f := range slices.Concat(c.formatEntries, c.Decimals) {
-		mapped := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == f.topic })
-		if !f.isPattern() && !mapped && !c.Topics.Match(f.topic, false) && !c.PublishTopics.Match(f.topic, false) {
-			i.value(e.KafkaFormats.name, f.text, "neither TIDEWIRE_KAFKA_TOPICS nor TIDEWIRE_KAFKA_PUBLISH_TOPICS selects a topic %s. Correct the name", f.topic)
-		}
-	}
 }
 
 // ineffectiveState finds topics of TIDEWIRE_STATE that clients cannot read.

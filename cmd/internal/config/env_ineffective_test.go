@@ -19,10 +19,8 @@ func TestIneffectiveSettingsAreReported(t *testing.T) {
 	}{
 		{nil, nil},
 		{set{"KAFKA_FORMATS": "prices=json,prices/key=schema", "SCHEMA_REGISTRY": "http://r:8081"}, nil},
-		{set{"KAFKA_FORMATS": "pirces=json,prices=json"}, []string{`TIDEWIRE_KAFKA_FORMATS="pirces=json"`}},
 		{set{"KAFKA_FORMATS": "chat=json", "KAFKA_PUBLISH_TOPICS": "chat"}, nil},
 		{set{"KAFKA_FORMATS": "by-user=json", "SUBJECTS": "by-user=prices:${value.user}"}, nil},
-		{set{"KAFKA_FORMATS": "pirces/key=schema", "SCHEMA_REGISTRY": "http://r:8081"}, []string{"pirces/key=schema"}},
 		{set{"STATE": "prices,/ord.*/"}, nil},
 		{set{"STATE": "off"}, nil},
 		{set{"STATE": "pirces,by-user", "SUBJECTS": "by-user=prices:${value.user}"}, []string{`TIDEWIRE_STATE="pirces"`, "write by-user+state in"}},

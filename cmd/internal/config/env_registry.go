@@ -46,7 +46,10 @@ func (e *env) parseRegistry(c *Config, p *problems) {
 		return
 	}
 	log := c.Log.With().Str("component", "schemas").Logger()
-	r := schema.RegistryConfig{Pinned: c.pinned, NamedUnions: e.SchemaUnions.value == "named", Headers: e.registryHeaders(p), Log: log}
+	r := schema.RegistryConfig{
+		Pinned: c.pinned, WaivesConditions: c.waivesConditions(), NamedUnions: e.SchemaUnions.value == "named",
+		Headers: e.registryHeaders(p), Log: log,
+	}
 	for _, address := range e.SchemaRegistry.list() {
 		u, err := url.Parse(address)
 		switch {

@@ -19,7 +19,7 @@ var formats = map[string]native.Format{"json": native.FormatJSON, "text": native
 func (e *env) parseFormats(c *Config, p *problems) {
 	name := e.KafkaFormats.name
 	c.Formats, c.SchemaKeys, c.pinned = make(map[string]native.Format), make(map[string]bool), make(map[string]uint32)
-	c.formatEntries = e.parseDecimalLengths(c, p, formatEntries(e.KafkaFormats.value))
+	c.formatEntries = e.parseDecimalLengths(c, p, e.parseWaivers(c, p, formatEntries(e.KafkaFormats.value)))
 	for i := range c.formatEntries {
 		item := &c.formatEntries[i]
 		form, number, pinned := strings.Cut(item.form, ":")

@@ -29,7 +29,7 @@ type formatEntry struct {
 func (f *formatEntry) isPattern() bool { return strings.HasPrefix(f.topic, "/") }
 
 // formatEntries splits the list. An expression may contain commas and equals signs: it ends with
-// the slash before =, /key= or /decimal=.
+// the slash before =, /key=, /decimal= or /conditions=.
 func formatEntries(list string) (out []formatEntry) {
 	for rest := strings.TrimSpace(list); rest != ""; {
 		end := 0
@@ -57,7 +57,7 @@ func formatEntries(list string) (out []formatEntry) {
 func patternEnd(s string) int {
 	for i := 1; i < len(s); i++ {
 		if after := strings.TrimLeft(s[i+1:], " \t"); s[i] == '/' && (strings.HasPrefix(after, "=") || strings.HasPrefix(after, "/key") ||
-			strings.HasPrefix(after, decimalSuffix)) {
+			strings.HasPrefix(after, decimalSuffix) || strings.HasPrefix(after, conditionsSuffix)) {
 			return i + 1
 		}
 	}
@@ -127,13 +127,10 @@ func (c *Config) Format(topic string) native.Format {
 }
 
 // FormatsWithoutTopic returns the entries of TIDEWIRE_KAFKA_FORMATS that match none of Kafka's
-// topics, as they were given. It leaves out those that Ineffective has already.
+// topics, as they were given.
 func (c *Config) FormatsWithoutTopic(topics map[string]bridge.TopicMeta) (entries []string) {
-	for _, f := range slices.Concat(c.formatEntries, c.Decimals) {
-		if !f.isPattern() && !c.Topics.Match(f.topic, false) && !c.PublishTopics.Match(f.topic, false) {
-			continue
-		}
-		there := slices.ContainsFunc(c.Mappings, func(m *bridge.Mapping) bool { return m.Name == f.topic })
+	for _, f := range slices.Concat(c.formatEntries, c.Decimals, c.waivers) {
+		there := c.isMapping(f.topic)
 		for name := range topics {
 			there = there || f.topics.Match(name, false)
 		}

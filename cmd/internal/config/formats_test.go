@@ -79,8 +79,9 @@ func TestRecordFormats(t *testing.T) {
 
 func TestDecimalLengths(t *testing.T) {
 	setEnv(t, map[string]string{
-		"TIDEWIRE_KAFKA_TOPICS":  "/.*/",
-		"TIDEWIRE_KAFKA_FORMATS": "ids=connect,ids/decimal=Without-Length,/i.{1,3}//decimal=with-length",
+		"TIDEWIRE_KAFKA_TOPICS":    "/.*/",
+		"TIDEWIRE_SCHEMA_REGISTRY": "http://r:8081",
+		"TIDEWIRE_KAFKA_FORMATS":   "ids=connect,ids/decimal=Without-Length,/i.{1,3}//decimal=with-length",
 	})
 	c, err := FromEnv()
 	if err != nil {
