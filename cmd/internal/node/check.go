@@ -26,9 +26,16 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 		return false, false, err
 	}
 	var other atomic.Pointer[kafkaid.OtherKafkaError]
+	var reached atomic.Value // It has the cluster id of the brokers that are checked, which may be a mirror's.
+	noteOther := noteOtherKafka(cfg, &other)
 	client, err := kafkaio.NewClient(kafkaio.Config{
 		Brokers: cfg.KafkaBrokers, ClientID: cmp.Or(cfg.KafkaClientID, "tidewire-check"), TLS: tlsConfig, TLSNames: cfg.KafkaTLSNames, SASL: mechanism,
-		Admit: noteOtherKafka(cfg, &other),
+		Admit: func(ctx context.Context, id string) error {
+			if reached.Store(id); noteOther == nil {
+				return nil
+			}
+			return noteOther(ctx, id)
+		},
 	})
 	if err != nil {
 		return false, false, err
@@ -67,11 +74,15 @@ func CheckKafka(ctx context.Context, cfg *config.Config, w io.Writer) (missing, 
 		return true, warned, t.Flush()
 	}
 	fmt.Fprintf(t, "Kafka accepts the login, and every broker answers. Topics found: %d.\n", len(topics))
-	decoding, registry, err := withDecoding(cfg, bridge.Config{})
+	kafkaID := func(context.Context) (string, error) {
+		id, _ := reached.Load().(string)
+		return id, nil
+	}
+	decoding, registry, err := withDecoding(cfg, kafkaID, bridge.Config{})
 	if err != nil {
 		return false, warned, err
 	}
-	p := preview.Preview{Config: cfg, Decoding: decoding, Registry: registry, Out: t}
+	p := preview.Preview{Config: cfg, Decoding: decoding, Registry: registry, Topics: topics, Out: t}
 	p.Run(ctx, client)
 	return p.Missing, warned || p.Warned, t.Flush()
 }

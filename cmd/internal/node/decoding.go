@@ -1,6 +1,9 @@
 package node
 
 import (
+	"context"
+	"errors"
+
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/kafkaio/schema"
@@ -8,7 +11,9 @@ import (
 
 // withDecoding adds to a bridge's configuration how records are decoded, for a node and for its check.
 // The registry is nil if there is none. An interface stays nil if there is nothing behind it.
-func withDecoding(cfg *config.Config, c bridge.Config) (_ bridge.Config, registry *schema.Registry, err error) {
+func withDecoding(
+	cfg *config.Config, kafkaID func(context.Context) (string, error), c bridge.Config,
+) (_ bridge.Config, registry *schema.Registry, err error) {
 	c.SchemaTopics = cfg.SchemaTopics()
 	c.SchemaKeys = cfg.SchemaKeys
 	if cfg.Patterns != nil {
@@ -20,7 +25,9 @@ func withDecoding(cfg *config.Config, c bridge.Config) (_ bridge.Config, registr
 	if cfg.Registry == nil {
 		return c, nil, nil
 	}
-	registry, err = schema.NewRegistry(*cfg.Registry)
+	settings := *cfg.Registry
+	settings.KafkaID = kafkaID
+	registry, err = schema.NewRegistry(settings)
 	if err != nil {
 		return c, nil, err
 	}
@@ -29,4 +36,18 @@ func withDecoding(cfg *config.Config, c bridge.Config) (_ bridge.Config, registr
 		c.SchemaDialect = "named unions"
 	}
 	return c, registry, nil
+}
+
+// kafkaID implements schema.RegistryConfig.KafkaID. A node that has listed the topics and still has no id uses brokers
+// that name none.
+func (n *Node) kafkaID(ctx context.Context) (string, error) {
+	if id := n.kafkaGate.Report().Binding.ID; id != "" {
+		return id, nil
+	}
+	select {
+	case <-n.topicsListed:
+		return n.kafkaGate.Report().Binding.ID, nil
+	case <-ctx.Done():
+		return "", errors.New("the node has not reached Kafka yet, and needs its cluster id")
+	}
 }

@@ -157,7 +157,7 @@ func (n *Node) buildBridge() error {
 	if cfg.Patterns != nil {
 		n.encoder = n.encoder.With(cfg.Patterns)
 	}
-	settings, registry, err := withDecoding(cfg, bridge.Config{
+	settings, registry, err := withDecoding(cfg, n.kafkaID, bridge.Config{
 		Mappings: cfg.Mappings, MissingFormat: cfg.MissingFormat, Node: cfg.NodeID, Groups: cfg.Groups,
 		Cache: n.store, CacheTTL: cfg.CacheTTL, Encoder: n.encoder,
 		Offsets: n.offsets, TopicIDs: n.topics, Replayer: n.replayer, Producer: n.traces.Producer(n.producer),

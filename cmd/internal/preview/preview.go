@@ -26,6 +26,7 @@ type Preview struct {
 	Config   *config.Config
 	Decoding bridge.Config    // as bridge.DecodeSample takes it
 	Registry *schema.Registry // nil: there is none
+	Topics   []string         // These are the topics in Kafka that apps read or publish to.
 	Out      io.Writer
 
 	// Run sets these.
@@ -71,6 +72,7 @@ func (p *Preview) askRegistry(ctx context.Context) {
 		return
 	}
 	p.print("ok", "schema registry", "it answers")
+	p.askSubjects(ctx)
 }
 
 func (p *Preview) describe(ctx context.Context, topic string, sample []bridge.Fetched) {
