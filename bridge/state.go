@@ -21,6 +21,9 @@ func (b *Bridge) State(ctx context.Context, q StateQuery) (*State, error) {
 // seconds on a healthy node, which polls Kafka that often. ok is false if there is no such state.
 func (b *Bridge) StateLag(topic string) (lag time.Duration, ok bool) { return b.state.Lag(topic) }
 
+// HasUnreadableKeys reports whether the state of a topic or mapping lacks records because their keys cannot be read.
+func (b *Bridge) HasUnreadableKeys(topic string) bool { return b.state.HasUnreadableKeys(topic) }
+
 // OnOutdated sets a function that is called when readers of a topic's state may hold something of these
 // keys that no record will correct; nil: of any key. They must ask for the state again, with
 // StateQuery.Held. Call it before Run.

@@ -119,6 +119,7 @@ func (stranger) Ends()                                               {}
 type oneTopic struct{ Backend }
 
 func (oneTopic) StateLag(string) (time.Duration, bool)      { return 0, false }
+func (oneTopic) HasUnreadableKeys(string) bool              { return false }
 func (oneTopic) HasSkippedStart(bridge.TopicPartition) bool { return false }
 
 func (oneTopic) Topic(name string) (bridge.TopicView, bool) {

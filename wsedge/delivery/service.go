@@ -75,6 +75,8 @@ type Backend interface {
 	// StateLag returns an upper bound for how far this node's state of a topic is behind Kafka. ok is false if the
 	// topic has no state.
 	StateLag(topic string) (lag time.Duration, ok bool)
+	// HasUnreadableKeys reports whether a topic's state lacks records because their keys cannot be read.
+	HasUnreadableKeys(topic string) bool
 }
 
 // New makes a Service, which follows the logs of cfg.Cache. It does nothing before Start.

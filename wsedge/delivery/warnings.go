@@ -50,6 +50,10 @@ func (svc *Service) AddWarnings(op *protocol.Op, readsTopic bool) {
 	if warning != "" && !s.hasRecords(&op.Subject) {
 		op.Warnings.Add(warning)
 	}
+	if op.State && svc.Backend.HasUnreadableKeys(op.Subject.Topic) && len(s.stateKeys(&op.Subject)) == 0 {
+		op.Warnings.Add("This list may be empty only because the node cannot read the keys of some records of its topic: " +
+			"the node's log says why, and what to set.")
+	}
 	if op.Filter != nil {
 		for _, warning := range s.filterWarnings(op) {
 			op.Warnings.Add(warning)

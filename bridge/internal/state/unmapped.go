@@ -81,6 +81,18 @@ func (x *index) currentUnmappedCounts() mapping.UnmappedCounts {
 	return x.unmappedCounts.Snapshot()
 }
 
+// HasUnreadableKeys reports whether the state of a topic or mapping lacks records because their keys cannot be read.
+func (s *Service) HasUnreadableKeys(name string) bool {
+	t := s.tableOf(name)
+	if t == nil {
+		return false
+	}
+	own := t.indexes[0] // The mappings of a topic lack these records too.
+	own.mu.Lock()
+	defer own.mu.Unlock()
+	return slices.ContainsFunc(own.unmappedCounts.Counts, func(c mapping.ReasonCount) bool { return c.Reason == mapping.UnreadableKey })
+}
+
 // Unlisted returns the counts of unmapped records for each topic and mapping that has a state.
 func (s *Service) Unlisted() map[string][]port.Unlisted {
 	all := make(map[string][]port.Unlisted)

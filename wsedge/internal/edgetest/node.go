@@ -401,6 +401,9 @@ func (n *Node) Wanted(subject protocol.Subject) map[int32][]bridge.Position {
 	return want
 }
 
+// HasUnreadableKeys is false, because this node decodes no keys.
+func (n *Node) HasUnreadableKeys(string) bool { return false }
+
 // StateLag follows LagsSince.
 func (n *Node) StateLag(string) (time.Duration, bool) {
 	n.mu.Lock()
