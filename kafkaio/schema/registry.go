@@ -36,7 +36,7 @@ type RegistryConfig struct {
 	KafkaID func(context.Context) (string, error)
 	// Pinned has the schemas to encode with, by default subject, instead of the newest ones.
 	Pinned map[string]uint32
-	// WaivesConditions reports whether publishes to a topic are written although their schema has conditions. It may be nil.
+	// WaivesConditions reports whether a topic takes publishes although its schema has conditions. It may be nil.
 	WaivesConditions func(topic string) bool
 	// NamedUnions makes a record say which it is, if its Avro union has several.
 	NamedUnions bool

@@ -48,7 +48,7 @@ func (r rule) selectsByTags() bool {
 	return len(r.Tags) > 0 && (strings.EqualFold(r.Type, "ENCRYPT") || strings.EqualFold(r.Type, "CEL_FIELD"))
 }
 
-// checkRules returns a refusal if a rule may apply to a part of a schema's values, and another error if that is unknown.
+// checkRules returns a refusal if a rule may apply to a schema's values, and another error if that is unknown.
 func (r *Registry) checkRules(ctx context.Context, topic string, found registered) error {
 	rules := found.Rules.forWrites()
 	if r.waives != nil && r.waives(topic) {

@@ -29,8 +29,8 @@ func (w withoutAssociations) RoundTrip(q *http.Request) (*http.Response, error) 
 	return answer.Result(), nil
 }
 
-// sharedRegistry serves the Kafka clusters east and west. Each has a context in which the id 1 is an enum that refers to
-// a subject of that context. A subject without a context gets the schema of east.
+// sharedRegistry serves the Kafka clusters east and west. Each has a context in which the id 1 is an enum that refers
+// to a subject of that context. A subject without a context gets the schema of east.
 type sharedRegistry struct {
 	associated []string       // These clusters have associations for the topic orders.
 	statuses   map[string]int // It has the errors for requests whose path and query contain a text.

@@ -14,7 +14,7 @@ import (
 
 // A setting that contradicts another one prevents the start. A setting that merely has no effect
 // does not, because a configuration that worked yesterday must work today. But the person who set
-// it believes that it does something, so the node says so.
+// it believes that it does something, so the node says so. Formats are the exception: see formats_effect.go.
 
 // An IneffectiveSetting is a variable that was given and has no effect.
 type IneffectiveSetting struct {
