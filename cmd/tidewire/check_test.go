@@ -42,21 +42,18 @@ func TestCheckKafka(t *testing.T) {
 		code int
 		want string
 	}{
-		"all is well":            {nil, exitOK, "Topics found: 2"},
-		"wrong password":         {set{"KAFKA_SASL_PASSWORD": "planted2"}, exitFailure, "MISSING login"},
-		"no associations for it": {avro("empty", "/secretive"), exitFailure, "pass GET /associations/resources/"},
-		"a condition":            {published(""), exitFaults, `publishes are refused: the schema of :.own:rows has the rule "positive"`},
-		"a waived condition":     {published(",empty/conditions=waive"), exitOK, "its values have the associated subject :.own:rows"},
-		"no login":               {set{"KAFKA_SASL_MECHANISM": "", "KAFKA_SASL_USERNAME": "", "KAFKA_SASL_PASSWORD": ""}, exitFailure, "TIDEWIRE_KAFKA_SASL_MECHANISM"},
-		"no Kafka":               {set{"KAFKA_BROKERS": kafkatest.Address(t)}, exitFailure, "MISSING login cannot connect"},
-		"misspelt topic":         {set{"KAFKA_TOPICS": "ordres"}, exitFailure, "Kafka has no topic ordres"},
-		"hidden topic":           {set{"KAFKA_TOPICS": "hidden"}, exitFailure, "may not see a topic hidden"},
-		"no Read":                {set{"KAFKA_SASL_USERNAME": "lacks-read"}, exitFailure, "topic orders give the Kafka user the permission Read"},
-		"no Write":               {set{"KAFKA_SASL_USERNAME": "lacks-write"}, exitFailure, "topic chat give the Kafka user the permission Write"},
-		"no group":               {set{"KAFKA_SASL_USERNAME": "lacks-group"}, exitFailure, "group tidewire give the Kafka user the permission Read"},
-		"no settings":            {set{"KAFKA_SASL_USERNAME": "lacks-settings"}, exitFaults, "WARNING topic orders clients get no state"},
-		"no audit topic":         {set{"AUDIT": "topic:hidden"}, exitFaults, "WARNING topic hidden Kafka does not list the topic of TIDEWIRE_AUDIT"},
-		"state by name":          {set{"KAFKA_SASL_USERNAME": "lacks-settings", "STATE": "orders"}, exitOK, "Topics found: 2"},
+		"all is well":    {nil, exitOK, "Topics found: 2"},
+		"wrong password": {set{"KAFKA_SASL_PASSWORD": "planted2"}, exitFailure, "MISSING login"},
+		"no login":       {set{"KAFKA_SASL_MECHANISM": "", "KAFKA_SASL_USERNAME": "", "KAFKA_SASL_PASSWORD": ""}, exitFailure, "TIDEWIRE_KAFKA_SASL_MECHANISM"},
+		"no Kafka":       {set{"KAFKA_BROKERS": kafkatest.Address(t)}, exitFailure, "MISSING login cannot connect"},
+		"misspelt topic": {set{"KAFKA_TOPICS": "ordres"}, exitFailure, "Kafka has no topic ordres"},
+		"hidden topic":   {set{"KAFKA_TOPICS": "hidden"}, exitFailure, "may not see a topic hidden"},
+		"no Read":        {set{"KAFKA_SASL_USERNAME": "lacks-read"}, exitFailure, "topic orders give the Kafka user the permission Read"},
+		"no Write":       {set{"KAFKA_SASL_USERNAME": "lacks-write"}, exitFailure, "topic chat give the Kafka user the permission Write"},
+		"no group":       {set{"KAFKA_SASL_USERNAME": "lacks-group"}, exitFailure, "group tidewire give the Kafka user the permission Read"},
+		"no settings":    {set{"KAFKA_SASL_USERNAME": "lacks-settings"}, exitFaults, "WARNING topic orders clients get no state"},
+		"no audit topic": {set{"AUDIT": "topic:hidden"}, exitFaults, "WARNING topic hidden Kafka does not list the topic of TIDEWIRE_AUDIT"},
+		"state by name":  {set{"KAFKA_SASL_USERNAME": "lacks-settings", "STATE": "orders"}, exitOK, "Topics found: 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, v := range config.Variables() {
@@ -166,6 +163,10 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 		"another registry":      {avro("avro", "/other"), exitFaults, "their values cannot be read"},
 		"no registry":           {avro("empty", "/elsewhere"), exitFailure, "no schema registry answers"},
 		"no login":              {avro("empty", "/locked"), exitFailure, "refuses the login"},
+
+		"no associations for it": {avro("empty", "/secretive"), exitFailure, "pass GET /associations/resources/"},
+		"a condition":            {published(""), exitFaults, `publishes are refused: the schema of :.own:rows has the rule "positive"`},
+		"a waived condition":     {published(",empty/conditions=waive"), exitOK, "its values have the associated subject :.own:rows"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, v := range config.Variables() {
