@@ -165,7 +165,7 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 		"no login":              {avro("empty", "/locked"), exitFailure, "refuses the login"},
 
 		"no associations for it": {avro("empty", "/secretive"), exitFailure, "pass GET /associations/resources/"},
-		"a condition":            {published(""), exitFaults, `publishes are refused: the schema of :.own:rows has the rule "positive"`},
+		"a condition":            {published(""), exitFaults, `nothing can be published to this topic: the schema of :.own:rows has the rule "positive"`},
 		"a waived condition":     {published(",empty/conditions=waive"), exitOK, "its values have the associated subject :.own:rows"},
 	} {
 		t.Run(name, func(t *testing.T) {

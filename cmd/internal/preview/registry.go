@@ -29,7 +29,7 @@ func (p *Preview) askSubjects(ctx context.Context) {
 				continue
 			}
 			if err := p.Registry.CheckPublish(ctx, part); err != nil {
-				p.warn("topic "+topic, "publishes are refused: %v", err)
+				p.warn("topic "+topic, "%v", err)
 			}
 		}
 	}
