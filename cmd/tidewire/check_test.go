@@ -103,6 +103,12 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 			fmt.Fprintf(w, `{"schema":%q}`, `{"type":"record","name":"O","fields":[{"name":"customer","type":"int"}]}`)
 		case r.URL.Path == "/schemas/ids/8":
 			fmt.Fprintf(w, `{"schema":%q}`, `{"type":"bytes","logicalType":"decimal","precision":10}`)
+		case r.URL.Path == "/associated/associations/resources/kfake/empty":
+			fmt.Fprint(w, `[{"subject":":.own:rows"}]`)
+		case r.URL.Path == "/associated/subjects/:.own:rows/versions/latest":
+			fmt.Fprint(w, `{"id":1,"schema":"\"int\"","ruleSet":{"domainRules":[{"name":"positive","kind":"CONDITION","mode":"WRITE"}]}}`)
+		case strings.HasPrefix(r.URL.Path, "/secretive/associations/"):
+			w.WriteHeader(http.StatusForbidden)
 		case strings.HasPrefix(r.URL.Path, "/locked/"):
 			w.WriteHeader(http.StatusUnauthorized)
 		case strings.HasPrefix(r.URL.Path, "/elsewhere/"):
@@ -122,6 +128,12 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 	}
 	avro := func(topic, path string) set {
 		return set{"KAFKA_TOPICS": topic, "KAFKA_FORMATS": topic + "=schema", "SUBJECTS": "mine=" + topic + ":${customer}", "SCHEMA_REGISTRY": registry.URL + path}
+	}
+	published := func(more string) set {
+		return set{
+			"KAFKA_TOPICS": "long", "KAFKA_PUBLISH_TOPICS": "empty", "KAFKA_FORMATS": "empty=schema" + more,
+			"SCHEMA_REGISTRY": registry.URL + "/associated",
+		}
 	}
 	decimals := func(topic, more string) set {
 		return set{"KAFKA_TOPICS": topic, "KAFKA_FORMATS": topic + "=connect" + more, "SCHEMA_REGISTRY": registry.URL}
@@ -151,6 +163,10 @@ func TestCheckShowsWhatAppsGet(t *testing.T) {
 		"another registry":      {avro("avro", "/other"), exitFaults, "their values cannot be read"},
 		"no registry":           {avro("empty", "/elsewhere"), exitFailure, "no schema registry answers"},
 		"no login":              {avro("empty", "/locked"), exitFailure, "refuses the login"},
+
+		"no associations for it": {avro("empty", "/secretive"), exitFailure, "pass GET /associations/resources/"},
+		"a condition":            {published(""), exitFaults, `nothing can be published to this topic: the schema of :.own:rows has the rule "positive"`},
+		"a waived condition":     {published(",empty/conditions=waive"), exitOK, "its values have the associated subject :.own:rows"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, v := range config.Variables() {
