@@ -17,7 +17,7 @@ ARG VERSION=
 # certified: in FIPS 140-3 mode, with the certified module of Go (docs/security.md).
 ARG GOFIPS140=off
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
-      -ldflags "-s -w -X github.com/tidewire/tidewire/cmd/internal/version.release=${VERSION}" \
+      -ldflags "-s -w -X github.com/tidewire/tidewire/server/version.release=${VERSION}" \
       -o /out/ ./cmd/tidewire ./cmd/tidectl \
  && mkdir /out/data
 

@@ -59,9 +59,9 @@ ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off
 
 # These packages run whole nodes or other programs, so `test` leaves them to `e2e`. Go's test cache does not see what another
 # program reads, so they run every time.
-E2E = ./cmd/internal/node ./cmd/internal/lab/bench/... ./cmd/internal/lab/verify ./cmd/internal/e2e/... ./cmd/internal/lab/faults/... \
-  ./cmd/internal/lab/licences ./cmd/internal/lab/rig ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo ./cmd/tidewire-faults
-TESTED = $(filter-out ./cmd/%,$(LONGEST)) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(E2E))" | xargs)
+E2E = ./server/node ./lab/bench/... ./lab/verify ./lab/e2e/... ./lab/faults/... \
+  ./lab/licences ./lab/rig ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo ./cmd/tidewire-faults
+TESTED = $(filter-out ./server/node,$(LONGEST)) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(E2E))" | xargs)
 
 test: $(if $(WITH_E2E),e2e) ## the tests of the packages, which need nothing but Go; a later run repeats only what a change affects
 	$(ALONE) GO='$(GO)' testdata/gotest.sh test "$(TESTED)" -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
@@ -75,7 +75,7 @@ e2e: ## the tests with whole nodes that need nothing but Go, and those of the ma
 BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|Lists|ListsBesideWrites|AFleet|Crowds|MixedCrowds|ReplaysAndSlowLists|PhonesThatWake|Filters|Compression)|WithTLSAndTokens)$$
 .PHONY: benchtests
 benchtests: ## the long tests of the benchmarks
-	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./cmd/internal/lab/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
+	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./lab/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
 
 # Kafka 2.8 is the oldest that reports every truncation, and 2.1 the oldest with any support. These tests need nothing of a later one.
 OLDKAFKAS ?= 2.8,2.1
@@ -83,7 +83,7 @@ OLDKAFKATESTS = ^Test(Kafka(WithZooKeeper|Codecs|Transactions|OffsetsAndRange)|R
 .PHONY: oldkafkas
 oldkafkas: ## reading, publishing, rules and a restart with real Kafkas 2.8 and 2.1, which have ZooKeeper (OLDKAFKAS=2.3.1)
 	TIDEWIRE_TEST_KAFKA=required TIDEWIRE_TEST_KAFKA_VERSIONS=$(OLDKAFKAS) TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' \
-	  testdata/gotest.sh oldkafkas "./kafkaio ./cmd/internal/node" -count 1 -run '$(OLDKAFKATESTS)' -timeout 30m -p 1 -parallel $(PARALLEL)
+	  testdata/gotest.sh oldkafkas "./kafkaio ./server/node" -count 1 -run '$(OLDKAFKATESTS)' -timeout 30m -p 1 -parallel $(PARALLEL)
 
 .PHONY: nightly
 nightly: benchtests storm fuzz oldkafkas ## what is too long for each commit: benchtests, storm, fuzz and oldkafkas (SEEDS= FUZZTIME=)
@@ -168,8 +168,8 @@ missing:
 
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
-REAL = ./kafkaio/kafkatest ./kafkaio ./cmd/internal/e2e/browsertest ./cmd/internal/e2e/jstest ./cmd/internal/node ./cmd/internal/e2e/sdktest ./cmd/internal/e2e/tabletest ./cmd/internal/e2e/proxytest \
-  ./cmd/internal/e2e/emergencytest ./cmd/internal/e2e/registrytest ./cmd/internal/e2e/backendtest ./cmd/internal/e2e/deploytest ./cmd/internal/e2e/installtest ./cmd/tidewire ./cmd/internal/lab/verify
+REAL = ./kafkaio/kafkatest ./kafkaio ./lab/e2e/browsertest ./lab/e2e/jstest ./server/node ./lab/e2e/sdktest ./lab/e2e/tabletest ./lab/e2e/proxytest \
+  ./lab/e2e/emergencytest ./lab/e2e/registrytest ./lab/e2e/backendtest ./lab/e2e/deploytest ./lab/e2e/installtest ./cmd/tidewire ./lab/verify
 TEST_REAL = TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' testdata/gotest.sh real "$(1)" $$(testdata/skipped.sh) -count 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 .PHONY: real
@@ -178,14 +178,14 @@ real: js missing ## tests with real Kafkas, browsers, proxies, SDKs, a registry 
 
 .PHONY: kafka
 kafka: ## the part of `real` that tests the server with a real Kafka, and with no browser, proxy or SDK
-	$(call TEST_REAL,$(filter-out ./cmd/internal/e2e/%,$(REAL)))
+	$(call TEST_REAL,$(filter-out ./lab/e2e/%,$(REAL)))
 
 # A language is a folder with a run.sh (testdata/phones/README.md). The tests mostly wait, so all run side by side.
 PHONES ?= $(patsubst testdata/phones/%/run.sh,%,$(wildcard testdata/phones/*/run.sh))
 .PHONY: phones phones-built
 phones: GOFLAGS += -ldflags=-w
 phones: phones-built ## the clients for phones: installs their toolchains, lints them, and tests them with a real Kafka (PHONES=dart RUN=TestScenarios)
-	TIDEWIRE_TEST_PHONES='$(PHONES)' TIDEWIRE_TEST_KAFKA=required GO='$(GO)' testdata/gotest.sh phones ./cmd/internal/e2e/phonetest -count 1 -timeout 30m -parallel 16 -run '$(RUN)'
+	TIDEWIRE_TEST_PHONES='$(PHONES)' TIDEWIRE_TEST_KAFKA=required GO='$(GO)' testdata/gotest.sh phones ./lab/e2e/phonetest -count 1 -timeout 30m -parallel 16 -run '$(RUN)'
 	@sed -n 's/.*FIGURE \(.*\)\\n".*/\1/p' bin/tests/phones.json
 
 phones-built: # one after the other they check for room and install; then they build side by side
@@ -198,12 +198,12 @@ apk: ## a shrunk, signed APK of examples/android, without Android's SDK
 
 # The race detector runs every package except these. A new package is raced until somebody gives a reason here.
 # They compute for long on one goroutine, ten times longer with the detector. Their users' tests race them.
-UNRACED = ./bridge/internal/ledger ./cmd/internal/config ./internal/jsontext ./bridge/internal/state/keytree ./kafkaio/internal/recordbatch \
+UNRACED = ./bridge/internal/ledger ./server/config ./internal/jsontext ./bridge/internal/state/keytree ./kafkaio/internal/recordbatch \
   ./bridge/internal/state/keyindex ./replication/election ./wsedge/auth ./wsedge/filter
 # They test and measure nodes from outside. What they start is built without the detector, or is raced in its own package.
-UNRACED += ./cmd/internal/e2e/% ./cmd/internal/lab/bench ./cmd/internal/lab/bench/% ./cmd/internal/lab/faults ./cmd/internal/lab/faults/% \
-  ./cmd/internal/lab/licences ./cmd/internal/lab/rig ./cmd/internal/lab/verify ./cmd/tidewire-faults ./kafkaio/kafkatest
-# They run whole nodes, as ./cmd/internal/node does, and would take as long again.
+UNRACED += ./lab/e2e/% ./lab/bench ./lab/bench/% ./lab/faults ./lab/faults/% \
+  ./lab/licences ./lab/rig ./lab/verify ./cmd/tidewire-faults ./kafkaio/kafkatest
+# They run whole nodes, as ./server/node does, and would take as long again.
 UNRACED += ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo
 
 # The packages with a test file that has this expression.
@@ -226,7 +226,7 @@ quickrace: ## the part of `race` with the packages in which it has found races
 	$(call TEST_RACE,$(QUICKRACE))
 
 # They begin first, so that no processor is idle while the last of them ends.
-LONGEST = ./cmd/internal/node ./bridge/internal/state ./wsedge ./wsedge/delivery ./replication ./kafkaio
+LONGEST = ./server/node ./bridge/internal/state ./wsedge ./wsedge/delivery ./replication ./kafkaio
 
 # PACKAGE TARGET, a line for each.
 FUZZED = git grep -o '^func Fuzz[A-Za-z0-9_]*' -- '*_test.go' | sed 's|^|./|; s|/[^/]*:func | |'
@@ -247,7 +247,7 @@ microbench: ## the benchmarks of the packages
 # What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=bin/bench.md, JSON=bench.json, KAFKA=3.9,
 # CENTRIFUGO=path/of/its/program; and BENCHFLAGS for any other flag of `tidectl bench` (`bin/tidectl bench -h`).
 bench: ## measures Tidewire beside a bare writer and Centrifugo, with a real Kafka (SCENARIO= RUNS= DURATION= CENTRIFUGO= DOC= JSON=)
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./cmd/internal/lab/bench/benchkafka
+	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./lab/bench/benchkafka
 	@for baseline in $(COMPARED); do $(MAKE) --no-print-directory old OLD=$${baseline#*:} || exit; done
 	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(DEFAULTS_$(SCENARIO_GROUP)) \
 	  $(subst :, bin/tidewire-,$(COMPARED)) $(if $(CENTRIFUGO),-centrifugo '$(CENTRIFUGO)') \
@@ -283,32 +283,32 @@ charts: ## measures beside Centrifugo and PostgreSQL for about half an hour, and
 	$(MAKE) bench JSON=bin/charts/one.json SCENARIO='peer-(5000|max)|fanout-max|lists' DURATION=4s BENCHFLAGS='$(CHARTED) -cluster-size 1 -env TIDEWIRE_GROUPS=3'
 	$(MAKE) bench JSON=bin/charts/wake.json SCENARIO='wake-(cached|2ms-phones)-(lone|16)' DURATION=3s BENCHFLAGS='$(CHARTED)'
 	$(MAKE) bench JSON=bin/charts/links.json SCENARIO=mobile BENCHFLAGS="-links '^(100k|1m|5m-loss|20m-slows|50m-batch4)/cubic/direct'"
-	$(GO) run ./cmd/internal/lab/bench/benchcharts docs/charts $(patsubst %,bin/charts/%.json,three three-max one wake links)
+	$(GO) run ./lab/bench/benchcharts docs/charts $(patsubst %,bin/charts/%.json,three three-max one wake links)
 CHARTED = -servers tidewire,centrifugo -warmup 1s
 
 .PHONY: traffic
 traffic: ## bytes and requests at a real broker, of a node beside Kafka's Java consumer: six minutes (DURATION=30s)
-	TIDEWIRE_TEST_TRAFFIC=$(or $(DURATION),30s) $(GO) test ./cmd/internal/node -count 1 -v -timeout 0 -run '^TestTrafficBesideJava$$'
+	TIDEWIRE_TEST_TRAFFIC=$(or $(DURATION),30s) $(GO) test ./server/node -count 1 -v -timeout 0 -run '^TestTrafficBesideJava$$'
 
 # In virtual time, and mostly computation. A folder in memory makes it twice as fast: TMPDIR=/dev/shm.
 SEEDS ?= 1-100
 .PHONY: storm
 storm: ## a whole cluster in virtual time, with faults that seeds choose (SEEDS=1-1000)
-	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./bridge ./bridge/internal/dedup ./cmd/internal/node -run '^TestStorm(Of[A-Za-z]+)?$$' -count 1 -timeout 0
+	TIDEWIRE_TEST_STORM=$(SEEDS) $(GO) test ./replication ./bridge ./bridge/internal/dedup ./server/node -run '^TestStorm(Of[A-Za-z]+)?$$' -count 1 -timeout 0
 
 .PHONY: failover
 failover: ## kills a real Kafka under load, and moves a cluster to the mirror that MirrorMaker 2 has made, as docs/failover.md says
 	testdata/kafka/mirrormaker.sh
-	TIDEWIRE_TEST_MIRRORMAKER=on TIDEWIRE_TEST_KAFKA=required $(GO) test ./cmd/internal/node -count 1 -v -timeout 15m -run '^TestFailoverWithMirrorMaker$$'
+	TIDEWIRE_TEST_MIRRORMAKER=on TIDEWIRE_TEST_KAFKA=required $(GO) test ./server/node -count 1 -v -timeout 15m -run '^TestFailoverWithMirrorMaker$$'
 
 # RECORD=1 writes the events of MySQL and MongoDB again, which `make test` replays.
 DATABASES ?= postgres mysql mongodb
 .PHONY: tables
 tables: ## generated tables through the real Debezium, judged by PostgreSQL, MySQL and MongoDB (DATABASES=mysql SEED=7 RECORD=1)
 	TIDEWIRE_TEST_DATABASES='$(DATABASES)' TIDEWIRE_TEST_TABLES_SEED=$(SEED) TIDEWIRE_TEST_TABLES=required TIDEWIRE_TEST_KAFKA=required \
-	  $(GO) test ./cmd/internal/e2e/tabletest -count 1 -v -timeout 30m -run '^TestDatabases$$' $(if $(RECORD),-update)
+	  $(GO) test ./lab/e2e/tabletest -count 1 -v -timeout 30m -run '^TestDatabases$$' $(if $(RECORD),-update)
 
-# What `make faults` passes on when given: SOAK=2h, SEED=7, SCENARIO=kill-.*, SLICE=3m, DOC=cmd/internal/lab/faults/faults.md, KAFKA=3.9
+# What `make faults` passes on when given: SOAK=2h, SEED=7, SCENARIO=kill-.*, SLICE=3m, DOC=lab/faults/faults.md, KAFKA=3.9
 .PHONY: faults
 faults: old ## breaks a cluster of real processes and judges what clients saw (SCENARIO= SEED= SOAK= SLICE= DOC=)
 	@$(if $(SLICE),:,for commit in $(OLDEST) $(RELEASES); do $(MAKE) --no-print-directory old OLD=$$commit || exit; done)
@@ -324,7 +324,7 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 	@exec ./bin/tidewire-faults -attack '$(or $(ATTACK),.*)' $(if $(FOR),-for $(FOR)) $(if $(QUIET),-quiet $(QUIET)) \
 	  $(if $(DOC),-o $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka $(KAFKA)) $(ABUSEFLAGS)
 
-VERSION = github.com/tidewire/tidewire/cmd/internal/version.release
+VERSION = github.com/tidewire/tidewire/server/version.release
 
 # The commits from which scenarios upgrade. OLD is the last release, 0.12.0. OLDEST is 0.1.0, and RELEASES are 0.5.0, 0.6.0
 # and 0.10.0, as scenarios_change.go names them. A SLICE needs only OLD.
@@ -337,7 +337,7 @@ old:
 	@test -e bin/tidewire-$(OLD) || { git cat-file -e '$(OLD)^{commit}' 2>/dev/null || { \
 	  echo "commit $(OLD) is not in this clone: the scenario that upgrades from it will not be run"; exit 0; } && \
 	  src=$$(mktemp -d) && git archive $(OLD) | tar -x -C $$src && mkdir -p bin && out=$$PWD/bin/tidewire-$(OLD) && \
-	  (cd $$src && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X github.com/tidewire/tidewire/cmd/internal/node.version=$(OLD) -X $(VERSION)=$(OLD)' -o $$out ./cmd/tidewire); status=$$?; rm -rf $$src; exit $$status; }
+	  (cd $$src && CGO_ENABLED=0 $(GO) build -trimpath -o $$out ./cmd/tidewire); status=$$?; rm -rf $$src; exit $$status; }
 
 # The pinned scanner is fetched like any module. Without its database, which is on the Internet, nothing was looked at: that is
 # said, and is no failure.
@@ -350,10 +350,10 @@ vuln: ## known vulnerabilities in what we call (govulncheck); says so and goes o
 
 .PHONY: licences
 licences: ## the modules that everything is made of, with their licences; fails on one that is unknown or that we may not ship
-	@$(GO) run ./cmd/internal/lab/licences
+	@$(GO) run ./lab/licences
 
 # As the Dockerfile builds them. The version is part of the bytes: RELEASED=v1.2.3 for those of a release.
-RELEASE = -trimpath -buildvcs=false -ldflags '-s -w -X github.com/tidewire/tidewire/cmd/internal/version.release=$(RELEASED)'
+RELEASE = -trimpath -buildvcs=false -ldflags '-s -w -X github.com/tidewire/tidewire/server/version.release=$(RELEASED)'
 RELEASED ?=
 PROGRAMS ?= ./cmd/tidewire ./cmd/tidectl
 .PHONY: programs
@@ -362,16 +362,16 @@ programs: # into the folder TO, for GOOS and GOARCH
 
 # PLATFORMS=linux/amd64 makes fewer, and so does PACKAGERS=deb, or PACKAGERS= for neither deb nor rpm.
 .PHONY: release
-release: ## a release of this source, into bin/release: archives, deb, rpm, the packed clients/js, the jar of clients/kotlin, SBOM and checksums. A tag must match cmd/internal/version (PLATFORMS=)
+release: ## a release of this source, into bin/release: archives, deb, rpm, the packed clients/js, the jar of clients/kotlin, SBOM and checksums. A tag must match server/version (PLATFORMS=)
 	@deploy/release/build.sh
 
 .PHONY: image
 image: ## builds the Dockerfile and runs a node from its image, with buildah in a chroot: needs root, and no Docker
-	TIDEWIRE_TEST_DEPLOY=image $(GO) test -count=1 -timeout 20m -run '^TestImage$$' ./cmd/internal/e2e/installtest
+	TIDEWIRE_TEST_DEPLOY=image $(GO) test -count=1 -timeout 20m -run '^TestImage$$' ./lab/e2e/installtest
 
 .PHONY: debian
 debian: ## installs the deb package on a new Debian with systemd, in namespaces: needs root and mmdebstrap
-	TIDEWIRE_TEST_DEPLOY=package $(GO) test -count=1 -timeout 20m -run '^TestDebianPackage$$' ./cmd/internal/e2e/installtest
+	TIDEWIRE_TEST_DEPLOY=package $(GO) test -count=1 -timeout 20m -run '^TestDebianPackage$$' ./lab/e2e/installtest
 
 .PHONY: reproducible
 reproducible: ## builds the programs twice, from copies of the tree in two directories with caches of their own, and compares the bytes (RELEASED=)

@@ -77,7 +77,7 @@ x-node-environment: &node-environment
   OTEL_EXPORTER_OTLP_CERTIFICATE:
   OTEL_TRACES_SAMPLER:
   OTEL_TRACES_SAMPLER_ARG:
-  # The rest of this list is generated: go test ./cmd/internal/e2e/deploytest -run TestComposeList -update
+  # The rest of this list is generated: go test ./lab/e2e/deploytest -run TestComposeList -update
   TIDEWIRE_KAFKA_START:
   TIDEWIRE_KAFKA_FORMATS:
   TIDEWIRE_SUBJECTS:

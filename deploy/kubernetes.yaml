@@ -12,7 +12,7 @@
 #
 #   helm template tidewire helm/tidewire -f helm/production.yaml
 #
-# Made from the chart in helm/tidewire, which can do more: go test ./cmd/internal/e2e/installtest -update
+# Made from the chart in helm/tidewire, which can do more: go test ./lab/e2e/installtest -update
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

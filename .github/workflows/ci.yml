@@ -107,6 +107,6 @@ jobs:
           go-version-file: go.mod
       - run: xcodebuild -scheme Tidewire -destination generic/platform=iOS build
       - run: testdata/phones/swift/run.sh build
-      - run: go test ./cmd/internal/e2e/phonetest -count 1 -run 'TestScenarios|TestNewcomer'
+      - run: go test ./lab/e2e/phonetest -count 1 -run 'TestScenarios|TestNewcomer'
         env:
           TIDEWIRE_TEST_PHONES: swift

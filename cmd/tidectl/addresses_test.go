@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/tidewire/tidewire/cmd/internal/lab/bench"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
+	"github.com/tidewire/tidewire/lab/bench"
 )
 
 // plainServer returns the address of a server without TLS, and the number of requests that it could read.

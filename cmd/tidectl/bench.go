@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/lab/bench"
 	"github.com/tidewire/tidewire/internal/usertext"
+	"github.com/tidewire/tidewire/lab/bench"
 )
 
 const benchSynopsis = `bench [flags]

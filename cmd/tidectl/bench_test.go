@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidewire/tidewire/cmd/internal/lab/bench"
+	"github.com/tidewire/tidewire/lab/bench"
 )
 
 func TestBenchUsage(t *testing.T) {

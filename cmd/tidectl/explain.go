@@ -12,7 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/explain/report"
+	"github.com/tidewire/tidewire/server/explain/report"
 )
 
 const explainSynopsis = `explain SUBJECT [flags]

@@ -13,12 +13,12 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/internal/secret"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/lab/e2e/nodetest"
+	"github.com/tidewire/tidewire/server/config"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 

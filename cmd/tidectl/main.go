@@ -19,10 +19,10 @@ import (
 	"syscall"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/cmd/internal/version"
 	"github.com/tidewire/tidewire/internal/timetext"
 	"github.com/tidewire/tidewire/internal/typo"
 	"github.com/tidewire/tidewire/internal/usertext"
+	"github.com/tidewire/tidewire/server/version"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/lab/e2e/nodetest"
 	"github.com/tidewire/tidewire/replication"
 )
 

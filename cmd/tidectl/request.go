@@ -12,8 +12,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/internal/userid"
+	"github.com/tidewire/tidewire/server/health"
 	"github.com/tidewire/tidewire/wsedge/auth"
 )
 

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/lab/e2e/nodetest"
+	"github.com/tidewire/tidewire/server/config"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 

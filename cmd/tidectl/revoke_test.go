@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/e2e/nodetest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/lab/e2e/nodetest"
+	"github.com/tidewire/tidewire/server/config"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/cmd/internal/health"
 	"github.com/tidewire/tidewire/internal/mono"
+	"github.com/tidewire/tidewire/server/health"
 )
 
 const statusSynopsis = `status [flags]

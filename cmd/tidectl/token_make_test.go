@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
+	"github.com/tidewire/tidewire/server/config"
 	"github.com/tidewire/tidewire/wsedge/jwtauth"
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/tidewire/tidewire/cmd/internal/lab/verify"
 	"github.com/tidewire/tidewire/internal/usertext"
+	"github.com/tidewire/tidewire/lab/verify"
 )
 
 const verifySynopsis = `verify [flags]

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/lab/verify"
+	"github.com/tidewire/tidewire/lab/verify"
 )
 
 // recorded returns a history of two records, of which a subscriber got the first ones: as many as

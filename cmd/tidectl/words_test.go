@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/version"
+	"github.com/tidewire/tidewire/server/config"
+	"github.com/tidewire/tidewire/server/version"
 )
 
 // Every variable that a help text names exists, so that people can copy it from there.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/rs/zerolog"
 	tidewire "github.com/tidewire/tidewire/clients/go"
-	"github.com/tidewire/tidewire/cmd/internal/version"
 	"github.com/tidewire/tidewire/internal/freeport"
 	"github.com/tidewire/tidewire/internal/testutil/leaktest"
 	"github.com/tidewire/tidewire/internal/wait"
+	"github.com/tidewire/tidewire/server/version"
 	"go.uber.org/goleak"
 )
 

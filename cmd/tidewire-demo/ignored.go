@@ -3,7 +3,7 @@ package main
 import (
 	"strings"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/server/config"
 )
 
 // ignoredSettings returns a sentence for each of the given flags, and for each variable of a node, that has no effect.

@@ -26,8 +26,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/cmd/internal/version"
 	"github.com/tidewire/tidewire/internal/usertext"
+	"github.com/tidewire/tidewire/server/version"
 )
 
 func main() {

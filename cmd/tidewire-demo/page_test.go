@@ -46,7 +46,7 @@ func TestPageLooksLikeTheConsole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		console, err := os.ReadFile("../internal/console/" + name)
+		console, err := os.ReadFile("../../server/console/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,10 +16,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/node"
 	"github.com/tidewire/tidewire/kafkaio"
 	"github.com/tidewire/tidewire/replication"
+	"github.com/tidewire/tidewire/server/config"
+	"github.com/tidewire/tidewire/server/node"
 )
 
 // This file is what runs in the process of a node. The demo starts its own program with nodeArgument, and writes a

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidewire/tidewire/bridge"
-	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/kafkaio/schema"
+	"github.com/tidewire/tidewire/server/config"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
 

@@ -20,11 +20,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/tidewire/tidewire/cmd/internal/lab/faults"
-	"github.com/tidewire/tidewire/cmd/internal/lab/faults/attack"
-	"github.com/tidewire/tidewire/cmd/internal/lab/rig"
-	"github.com/tidewire/tidewire/cmd/internal/version"
 	"github.com/tidewire/tidewire/internal/timetext"
+	"github.com/tidewire/tidewire/lab/faults"
+	"github.com/tidewire/tidewire/lab/faults/attack"
+	"github.com/tidewire/tidewire/lab/rig"
+	"github.com/tidewire/tidewire/server/version"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidewire/tidewire/cmd/internal/version"
+	"github.com/tidewire/tidewire/server/version"
 )
 
 // -list prints the family and the name of each scenario in columns, however long the name is.

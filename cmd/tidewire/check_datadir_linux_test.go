@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
+	"github.com/tidewire/tidewire/server/config"
 )
 
 // Only the service's user may read the package's data directory, but deployment scripts check the settings as other users.

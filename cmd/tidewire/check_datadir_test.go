@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/replication/disk"
+	"github.com/tidewire/tidewire/server/config"
 )
 
 // The directory stays locked, as by a running node.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/server/config"
 )
 
 func TestCheckPresence(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/server/config"
 )
 
 // Each user lacks one thing, and check --kafka names that alone.

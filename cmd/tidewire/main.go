@@ -32,10 +32,10 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/node"
 	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/replication"
+	"github.com/tidewire/tidewire/server/config"
+	"github.com/tidewire/tidewire/server/node"
 )
 
 const (

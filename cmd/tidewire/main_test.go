@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
-	"github.com/tidewire/tidewire/cmd/internal/node"
+	"github.com/tidewire/tidewire/server/config"
+	"github.com/tidewire/tidewire/server/node"
 )
 
 // Each command line prints the right text to the right output, and has the right exit code: 0 for

@@ -27,11 +27,11 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/tidewire/tidewire/cmd/internal/config"
 	"github.com/tidewire/tidewire/internal/freeport"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/testutil/tokentest"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/server/config"
 )
 
 // TestMain runs `tidewire` instead of the tests if TIDEWIRE_TEST_AS_TIDEWIRE is set.

@@ -33,7 +33,7 @@ mkdir -p "$out"
 rm -f "$out"/tidewire* "$out/SHA256SUMS"
 
 echo "Tidewire $tag"
-go run ./cmd/internal/lab/licences -sbom "$out/tidewire_$version.cdx.json" -notices "$tmp/THIRD-PARTY" -release "$tag"
+go run ./lab/licences -sbom "$out/tidewire_$version.cdx.json" -notices "$tmp/THIRD-PARTY" -release "$tag"
 
 for platform in $platforms; do
   os=${platform%/*} arch=${platform#*/}

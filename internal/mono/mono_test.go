@@ -38,7 +38,7 @@ var timesOfDay = map[string]int{
 	"bridge/internal/dedup/search.go":           1, // is compared with Kafka's timestamps
 	"bridge/internal/replica/timeline.go":       4, // the same, and with the times of clients' attempts
 	"bridge/internal/ledger/timeindex.go":       1, // is compared with Kafka's timestamps
-	"cmd/internal/kafkaid/gate.go":              1, // orders failovers across nodes and restarts
+	"server/kafkaid/gate.go":                    1, // orders failovers across nodes and restarts
 	"replication/seek.go":                       1, // a time that Kafka is asked about
 	"replication/disk/unsynced.go":              1, // when an entry was appended, which edges compare
 	"bridge/publish_coordinator.go":             1, // Kafka's timestamp
@@ -47,11 +47,11 @@ var timesOfDay = map[string]int{
 	"clients/go/attempts.go":                    1, // when a publish was tried, for a node that searches Kafka
 	"clients/go/since.go":                       1, // the time of day from which an application wants records
 	"clients/go/tidewiretest/conn.go":           1, // the clock by which clients name their attempts
-	"cmd/internal/admin/auth.go":                2, // when a cookie expires
-	"cmd/internal/admin/revoke.go":              1, // when tokens were issued
-	"cmd/internal/admin/sessions.go":            1, // for people
-	"cmd/internal/console/status.go":            1, // for people
-	"cmd/internal/node/tls.go":                  1, // when a certificate ends
+	"server/admin/auth.go":                      2, // when a cookie expires
+	"server/admin/revoke.go":                    1, // when tokens were issued
+	"server/admin/sessions.go":                  1, // for people
+	"server/console/status.go":                  1, // for people
+	"server/node/tls.go":                        1, // when a certificate ends
 	"cmd/tidectl/token.go":                      2, // when a token is issued, and expires
 	"cmd/tidectl/revoke.go":                     1, // when tokens expire
 	"examples/helpdesk/backend/tokens.go":       2, // when a token is issued, and expires
@@ -59,8 +59,8 @@ var timesOfDay = map[string]int{
 	"internal/fields/time.go":                   2, // a time in a record or a filter
 	"kafkaio/group.go":                          1, // tells a process from an earlier one
 	"kafkaio/topics_classifier.go":              2, // is compared with Kafka's timestamps
-	"cmd/internal/warnings/certificate.go":      1, // when a certificate ends
-	"cmd/internal/warnings/userless.go":         2, // when tokens expire
+	"server/warnings/certificate.go":            1, // when a certificate ends
+	"server/warnings/userless.go":               2, // when tokens expire
 	"kafkaio/offsets.go":                        1, // Kafka's timestamp
 	"kafkaio/producer.go":                       1, // Kafka's timestamp
 	"kafkaio/schema/avro_scalar.go":             2, // a date or time in a record
@@ -84,7 +84,7 @@ var timesOfDay = map[string]int{
 }
 
 // measuring has the packages that measure on one machine for a while, across processes.
-var measuring = []string{"cmd/internal/lab/bench", "cmd/internal/lab/faults", "cmd/internal/lab/verify", "kafkaio/kafkatest", "replication/peertls/peertlstest"}
+var measuring = []string{"lab/bench", "lab/faults", "lab/verify", "kafkaio/kafkatest", "replication/peertls/peertlstest"}
 
 // If the clock is set back by an hour, nothing may stop for an hour. So code must not compute
 // durations from times of day that are stored as numbers. Now exists for that.
