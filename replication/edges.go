@@ -98,12 +98,7 @@ func (e *edges) state() *peerpb.StateReply {
 		r.Groups = append(r.Groups, &peerpb.GroupState{Leader: string(s.Leader), Applied: s.Applied, Current: current, Lacks: n.missing(g)})
 	}
 	for _, p := range n.members.all() {
-		v := &peerpb.Voter{Id: string(p.ID), Addr: p.Addr, Alive: n.PeerAlive(p.ID), Wire: wireVersion}
-		// Edge nodes of 0.10.0 and older ask only a voter with a known wire version for rows.
-		if way := n.members.route(p.ID); way != nil {
-			v.Wire = uint32(way.greeting().Wire)
-		}
-		r.Voters = append(r.Voters, v)
+		r.Voters = append(r.Voters, &peerpb.Voter{Id: string(p.ID), Addr: p.Addr, Alive: n.PeerAlive(p.ID)})
 	}
 	return r
 }

@@ -59,7 +59,8 @@ func (n *Node) answerLiveness(_ context.Context, c net.Conn) {
 		flags |= helloBlank
 	}
 	first = append(first, flags)
-	greeting := n.greeting().encode()
+	own := n.greeting()
+	greeting := own.encode()
 	first = binary.BigEndian.AppendUint16(first, uint16(len(greeting)))
 	first = append(first, greeting...)
 	buf := make([]byte, 64)
@@ -70,7 +71,8 @@ func (n *Node) answerLiveness(_ context.Context, c net.Conn) {
 			return
 		}
 		k, err := c.Read(buf)
-		if err != nil {
+		// The peer may be the member that is too old. It then needs the new greeting to refuse this node in turn.
+		if err != nil || own.OldestWire == oldestWire && n.hasTooOldMember() {
 			return
 		}
 		out = buf[:k]

@@ -29,7 +29,8 @@ type route struct {
 	use              int      // index in addrs
 	unreachableSince time.Time
 	greeted          greeting // zero: this node has not connected to it yet
-	incompatible     error    // why the node was refused when it was last reached
+	greetedAt        time.Time
+	incompatible     error // why the node was refused when it was last reached
 }
 
 // routeTimeout is how long an address may time out before another one is tried.
@@ -97,6 +98,14 @@ func (r *route) setGreeting(g greeting, why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.greeted, r.incompatible, r.unreachableSince = g, why, time.Time{}
+	r.greetedAt = time.Now()
+}
+
+// hasJustGreeted tells whether a refused node still runs, because such a node is dialled again and again.
+func (r *route) hasJustGreeted() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Since(r.greetedAt) < prefaceTimeout
 }
 
 func (r *route) greeting() greeting {

@@ -14,21 +14,21 @@ import (
 // says which versions it speaks at the start of a liveness connection (liveness.go):
 //
 //	wire              what crosses the cluster port: preface, liveness, gRPC, Raft's messages, and the
-//	                  operations that entries may have. Release 0.6.0 introduced version 9.
+//	                  operations that entries may have.
 //	entry, snapshot   the formats of Raft's log and its snapshots (ledger/entry.go, snapshot.go).
 //
 // Two nodes are compatible if each understands what the other sends. A node that connects to an
 // incompatible one logs that, and then treats it as unreachable: it does not call it, does not
 // count it as alive, and sends it no Raft messages.
 //
-// A build skips operations that it does not know, and would reach another state. So a new kind of
-// operation needs a new wire version.
+// A node runs only beside those of its own release and the two next to it, so that no code has to serve older ones.
+// Each release therefore has a wire version of its own. Releases 0.6.0 to 0.12.0 all have version 9.
 const (
-	wireVersion = 9
+	wireVersion = 10
 	// oldestWire is the oldest version that is compatible with this build.
-	oldestWire = 9
-	// retiredWireStep says how to upgrade from a version below oldestWire.
-	retiredWireStep = "0.5.0 and older cannot run beside the new release: stop all nodes for this upgrade, or go through 0.10.0"
+	oldestWire = wireVersion - 1
+	// skipAdvice says how to upgrade from a release that is too old for a rolling upgrade.
+	skipAdvice = "only neighbouring releases run side by side: stop all nodes for this upgrade, or upgrade one release at a time"
 	// maxGreeting limits what a node says about itself, in bytes of JSON.
 	maxGreeting = 16 << 10
 )
@@ -71,21 +71,29 @@ func (n *Node) greeting() greeting {
 			g.Configured++
 		}
 	}
-	if slices.ContainsFunc(n.members.others(), n.hasRetiredWire) {
-		// The released builds print no other text of a greeting, and their own advice lacks this step.
-		g.Version += " (" + retiredWireStep + ")"
+	if n.hasTooOldMember() {
+		// That member would accept this node for its wire version, and prints no other text of a greeting.
+		g.OldestWire = wireVersion
+		g.Version += " (" + skipAdvice + ")"
 	}
 	return g
 }
 
-// hasRetiredWire reports whether a member spoke a version below oldestWire when it was last reached.
-func (n *Node) hasRetiredWire(id bridge.NodeID) bool {
-	r := n.members.route(id)
-	if r == nil {
-		return false
-	}
-	wire := r.greeting().Wire
-	return wire != 0 && wire < oldestWire
+// hasTooOldMember reports whether a member of a release before the last one is running.
+func (n *Node) hasTooOldMember() bool {
+	return slices.ContainsFunc(n.members.others(), func(id bridge.NodeID) bool {
+		r := n.members.route(id)
+		return r != nil && r.hasJustGreeted() && r.greeting().isTooOld()
+	})
+}
+
+// beforeLastRelease matches the versions before 0.12.0, because nothing else tells their nodes from those of 0.12.0.
+var beforeLastRelease = regexp.MustCompile(`^v?0\.(\d|10|11)\.\d`)
+
+// isTooOld reports whether a greeting is from a release before the last one. A build whose version is no release
+// number is judged by its wire version alone.
+func (g greeting) isTooOld() bool {
+	return g.Wire < oldestWire || g.Wire == oldestWire && beforeLastRelease.MatchString(g.Version)
 }
 
 // encode returns the greeting in at most maxGreeting bytes.
@@ -113,13 +121,9 @@ func (g greeting) checkCompatible(other greeting) error {
 		return "upgrade the other node"
 	}
 	switch {
-	case other.Wire < g.OldestWire || g.Wire < other.OldestWire:
-		advice := older(g.Wire < other.OldestWire)
-		if min(g.Wire, other.Wire) < oldestWire {
-			advice += " (" + retiredWireStep + ")"
-		}
-		return bad("wire version %d (down to %d) here, %d (down to %d) there: %s",
-			g.Wire, g.OldestWire, other.Wire, other.OldestWire, advice)
+	case other.Wire < g.OldestWire || g.Wire < other.OldestWire || g.isTooOld() || other.isTooOld():
+		return bad("wire version %d (down to %d) here, %d (down to %d) there: %s (%s)",
+			g.Wire, g.OldestWire, other.Wire, other.OldestWire, older(g.Wire < other.Wire), skipAdvice)
 	case g.Entry != other.Entry:
 		return bad("log entries of format %d here, %d there: %s", g.Entry, other.Entry, older(g.Entry < other.Entry))
 	case g.Snapshot != other.Snapshot:
@@ -128,17 +132,6 @@ func (g greeting) checkCompatible(other greeting) error {
 		return bad("TIDEWIRE_GROUPS is %d here, %d there: it must be the same on all nodes, for the life of a cluster", g.Groups, other.Groups)
 	}
 	return nil
-}
-
-// refusedByRetiredWire matches what a voter of 0.2.0 to 0.5.0 answers an edge node of this build.
-var refusedByRetiredWire = regexp.MustCompile(`(wire version|here,) [67] \(down to`)
-
-// explainRefusal adds the step that such a voter does not know. It sends an edge node only this text, and no greeting.
-func explainRefusal(why string) string {
-	if refusedByRetiredWire.MatchString(why) {
-		return why + " (" + retiredWireStep + ")"
-	}
-	return why
 }
 
 // Formats returns the versions that this build speaks and writes.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -92,7 +93,7 @@ func TestReadinessAndStatusNameAnIncompatibleMember(t *testing.T) {
 	})
 }
 
-// A voter that comes back with a retired wire version must get no entry before its greeting has been read.
+// A voter that comes back with an incompatible wire version must get no entry before its greeting has been read.
 func TestRaftWaitsForTheGreeting(t *testing.T) {
 	r := newRoute("listed:1")
 	for _, k := range []kind{kindRaft, kindAppends} {
@@ -103,17 +104,49 @@ func TestRaftWaitsForTheGreeting(t *testing.T) {
 	}
 }
 
-// The texts are those of the releases.
-func TestEdgeNamesTheStepThatAnOldVoterDoesNot(t *testing.T) {
-	for why, want := range map[string]bool{
-		"incompatible nodes: wire version 6 (down to 3) here, 9 (down to 9) there":                         true, // 0.2.0
-		"incompatible nodes: wire version 9 (down to 9) here, 7 (down to 4) there: upgrade the other node": true, // 0.5.0
-		"incompatible nodes: wire version 9 (down to 9) here, 17 (down to 16) there: upgrade this node":    false,
-		"incompatible nodes: TIDEWIRE_GROUPS is 3 here, 7 there":                                           false,
-	} {
-		if strings.Contains(explainRefusal(why), retiredWireStep) != want {
-			t.Error(explainRefusal(why))
+// A node of 0.11.0 speaks the wire version of 0.12.0, so it refuses this node only if the greeting rules that out.
+func TestMemberThatIsTooOldIsMadeToRefuseThisNode(t *testing.T) {
+	c := newCluster(t, 2, 1)
+	c.waitLeader(0)
+	c.stop(1, 0)
+	greet := func() (net.Conn, greeting) {
+		d := dialer{conns: newConnSet()}
+		conn, err := d.dial(t.Context(), c.peers[0].ID, c.peers[0].Addr, preface{kind: kindLiveness})
+		if err != nil {
+			t.Fatal(err)
 		}
+		t.Cleanup(func() { _ = conn.Close() })
+		_, h, err := readHello(conn)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return conn, h.greeting
+	}
+	early, g := greet()
+	if g.OldestWire != oldestWire {
+		t.Fatalf("the greeting rules out the last release: %+v", g)
+	}
+
+	old := newGreeting(Config{Version: "v0.11.0", Groups: 1})
+	old.Wire, old.OldestWire = 9, 9
+	way := c.nodes[0].members.route(c.peers[1].ID)
+	way.setGreeting(old, ErrIncompatible)
+	if _, err := early.Write([]byte{0}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := early.Read(make([]byte, 1)); err == nil {
+		t.Error("a connection with the earlier greeting goes on")
+	}
+	way.setGreeting(old, ErrIncompatible)
+	if _, g := greet(); g.OldestWire <= old.Wire || !strings.Contains(g.Version, skipAdvice) {
+		t.Errorf("the old member accepts this greeting, or prints no advice: %+v", g)
+	}
+
+	way.mu.Lock()
+	way.greetedAt = way.greetedAt.Add(-prefaceTimeout)
+	way.mu.Unlock()
+	if _, g := greet(); g.OldestWire != oldestWire {
+		t.Errorf("the greeting rules out the last release after the old member has stopped: %+v", g)
 	}
 }
 
@@ -123,15 +156,21 @@ func (f writerFunc) Write(b []byte) (int, error) { f(b); return len(b), nil }
 
 func TestCompatibleBuilds(t *testing.T) {
 	own := newGreeting(Config{Version: "own", Groups: 8})
+	release := func(version string) func(*greeting) {
+		return func(g *greeting) { g.Version, g.Wire, g.OldestWire = version, 9, 9 }
+	}
 	for name, c := range map[string]struct {
 		change func(*greeting)
 		ok     bool
 		advice string // when it is not
 	}{
 		"itself":                    {func(*greeting) {}, true, ""},
-		"the first release":         {func(g *greeting) { g.Wire, g.OldestWire = 3, 1 }, false, "or go through 0.10.0"},
-		"0.5.0":                     {func(g *greeting) { g.Wire, g.OldestWire = 7, 3 }, false, "stop all nodes for this upgrade"},
-		"0.6.0 to 0.10.0":           {func(g *greeting) { g.Wire, g.OldestWire = 9, 3 }, true, ""},
+		"the first release":         {func(g *greeting) { g.Wire, g.OldestWire = 3, 1 }, false, "stop all nodes for this upgrade"},
+		"0.6.0":                     {release("v0.6.0"), false, "stop all nodes for this upgrade"},
+		"0.11.0":                    {release("v0.11.0+a9cf2de52196"), false, "upgrade the other node"},
+		"0.11.0 in an image":        {release("0.11.0"), false, "stop all nodes for this upgrade"},
+		"0.12.0":                    {release("v0.12.0"), true, ""},
+		"no release number":         {release("nightly"), true, ""},
 		"newer, knows ours":         {func(g *greeting) { g.Wire, g.OldestWire = wireVersion+1, wireVersion }, true, ""},
 		"newer, has forgotten ours": {func(g *greeting) { g.Wire, g.OldestWire = wireVersion+1, wireVersion+1 }, false, "upgrade this node"},
 		"older than we know":        {func(g *greeting) { g.Wire = oldestWire - 1 }, false, "upgrade the other node"},

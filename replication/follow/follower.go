@@ -75,9 +75,9 @@ type Config struct {
 	Voters func() []Voter
 	// OnState is called with each state that the followed voter sends.
 	OnState func(*peerpb.StateReply)
-	// Explain adds to the text with which a voter has refused this node.
-	Explain func(why string) string
-	Log     zerolog.Logger
+	// Admit returns an error if this node must not follow a voter that has accepted it, and speaks that wire version.
+	Admit func(ctx context.Context, voter bridge.NodeID, wire int) error
+	Log   zerolog.Logger
 }
 
 // A Follower makes a state machine follow one voter. If that voter is down or unreachable, it
@@ -178,7 +178,7 @@ func (f *Follower) next() (Voter, bool) {
 func (f *Follower) setRefused(id bridge.NodeID, err error, lasted bool) {
 	why := err.Error()
 	if s, ok := status.FromError(err); ok {
-		why = f.cfg.Explain(s.Message())
+		why = s.Message()
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -228,6 +228,11 @@ func (f *Follower) receiveStates(ctx context.Context, cancel context.CancelCause
 		s, err := states.Recv()
 		if err != nil {
 			return err
+		}
+		if first {
+			if err := f.cfg.Admit(ctx, v.ID, int(s.Wire)); err != nil {
+				return err
+			}
 		}
 		if len(s.Groups) != len(f.groups) {
 			return fmt.Errorf("it reports %d groups, not %d", len(s.Groups), len(f.groups))

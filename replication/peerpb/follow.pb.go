@@ -233,7 +233,6 @@ type Voter struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Addr          string                 `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"` // host:port
 	Alive         bool                   `protobuf:"varint,3,opt,name=alive,proto3" json:"alive,omitempty"`
-	Wire          uint32                 `protobuf:"varint,4,opt,name=wire,proto3" json:"wire,omitempty"` // 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -287,13 +286,6 @@ func (x *Voter) GetAlive() bool {
 		return x.Alive
 	}
 	return false
-}
-
-func (x *Voter) GetWire() uint32 {
-	if x != nil {
-		return x.Wire
-	}
-	return 0
 }
 
 // Place is an entry of a group's log. An earlier cluster may have had an entry with the same
@@ -773,12 +765,11 @@ const file_follow_proto_rawDesc = "" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acurrent\x18\x03 \x01(\bR\acurrent\x12\x14\n" +
-	"\x05lacks\x18\x04 \x01(\tR\x05lacks\"U\n" +
+	"\x05lacks\x18\x04 \x01(\tR\x05lacks\"G\n" +
 	"\x05Voter\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
-	"\x05alive\x18\x03 \x01(\bR\x05alive\x12\x12\n" +
-	"\x04wire\x18\x04 \x01(\rR\x04wire\"M\n" +
+	"\x05alive\x18\x03 \x01(\bR\x05aliveJ\x04\b\x04\x10\x05\"M\n" +
 	"\x05Place\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
