@@ -245,12 +245,11 @@ microbench: ## the benchmarks of the packages
 	$(GO) test -run '^$$' -bench . -benchmem $(call WITH,^func Benchmark)
 
 # What `make bench` passes on when given: SCENARIO='fanout-.*', RUNS=5, DURATION=30s, DOC=bin/bench.md, JSON=bench.json, KAFKA=3.9,
-# CENTRIFUGO=path/of/its/program; and BENCHFLAGS for any other flag of `tidectl bench` (`bin/tidectl bench -h`).
-bench: ## measures Tidewire beside a bare writer and Centrifugo, with a real Kafka (SCENARIO= RUNS= DURATION= CENTRIFUGO= DOC= JSON=)
+# CENTRIFUGO=path/of/its/program, BASELINES=1 to measure the last release too; and BENCHFLAGS for any other flag of `tidectl bench` (`bin/tidectl bench -h`).
+bench: $(if $(BASELINES),old) ## measures Tidewire beside a bare writer and Centrifugo, with a real Kafka (SCENARIO= RUNS= DURATION= CENTRIFUGO= DOC= JSON=)
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/tidewire ./cmd/tidectl ./lab/bench/benchkafka
-	@for baseline in $(COMPARED); do $(MAKE) --no-print-directory old OLD=$${baseline#*:} || exit; done
 	@exec $(if $(filter million clients-150000 mobile,$(SCENARIO)),$(OWN_NETWORK)) ./bin/tidectl bench -local $(DEFAULTS_$(SCENARIO_GROUP)) \
-	  $(subst :, bin/tidewire-,$(COMPARED)) $(if $(CENTRIFUGO),-centrifugo '$(CENTRIFUGO)') \
+	  $(if $(BASELINES),-old bin/tidewire-$(OLD) -previous bin/tidewire-$(OLD)) $(if $(CENTRIFUGO),-centrifugo '$(CENTRIFUGO)') \
 	  $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(RUNS),-runs $(RUNS)) $(if $(DURATION),-duration $(DURATION)) \
 	  $(if $(DOC),-doc $(DOC)) $(if $(JSON),-json $(JSON)) $(if $(KAFKA),-kafka-version $(KAFKA)) $(BENCHFLAGS)
 
@@ -259,15 +258,6 @@ SCENARIO_GROUP = $(firstword $(subst -, ,$(SCENARIO)))
 DEFAULTS_mobile = $(call UNLESS_GIVEN,-warmup,15s) $(if $(DURATION),,-duration 30s)
 DEFAULTS_wake = $(call UNLESS_GIVEN,-cluster-size,1) $(call UNLESS_GIVEN,-records,2000000)
 UNLESS_GIVEN = $(if $(filter $1,$(BENCHFLAGS)),,$1 $2)
-
-# BASELINES=1 also measures the releases to which a scenario's thresholds refer. They are 0.6.0 and 0.7.0 for mobile,
-# 0.7.0 and 0.8.0 for crowds, 0.8.0 and 0.9.0 for lists, 0.11.0 for wake, and 0.10.0 for wake-dense and crowds-replay.
-COMPARED = $(if $(BASELINES),$(BASELINES_$(if $(filter crowds-replay-%,$(SCENARIO)),replay,$(SCENARIO_GROUP))))
-BASELINES_mobile = -old:39467066 -previous:ae78dcf3
-BASELINES_crowds = -old:ae78dcf3 -previous:bf11aec2
-BASELINES_lists = -old:bf11aec2 -previous:4f2380a1
-BASELINES_replay = -previous:6e3ac9b6
-BASELINES_wake = -old:6e3ac9b6 -previous:a9cf2de5
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.
 OWN_NETWORK = unshare --net --map-root-user sh -c 'ip link set lo up && exec "$$@"' sh
@@ -311,10 +301,10 @@ tables: ## generated tables through the real Debezium, judged by PostgreSQL, MyS
 # What `make faults` passes on when given: SOAK=2h, SEED=7, SCENARIO=kill-.*, SLICE=3m, DOC=lab/faults/faults.md, KAFKA=3.9
 .PHONY: faults
 faults: old ## breaks a cluster of real processes and judges what clients saw (SCENARIO= SEED= SOAK= SLICE= DOC=)
-	@$(if $(SLICE),:,for commit in $(OLDEST) $(RELEASES); do $(MAKE) --no-print-directory old OLD=$$commit || exit; done)
+	@$(if $(SLICE),:,for commit in $(OLDEST) $(TOO_OLD); do $(MAKE) --no-print-directory old OLD=$$commit || exit; done)
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X $(VERSION)=$(shell git describe --always --dirty --abbrev=12 2>/dev/null)' -o bin/ ./cmd/tidewire ./cmd/tidewire-faults
 	@exec ./bin/tidewire-faults $(if $(SEED),-seed $(SEED)) $(if $(SCENARIO),-scenario '$(SCENARIO)') $(if $(SOAK),-soak $(SOAK)) \
-	  $(if $(SLICE),-slice $(SLICE)) $(if $(DOC),-o $(DOC)) $(if $(KAFKA),-kafka $(KAFKA)) -old bin/tidewire-$(OLD) -oldest bin/tidewire-$(OLDEST)
+	  $(if $(SLICE),-slice $(SLICE)) $(if $(DOC),-o $(DOC)) $(if $(KAFKA),-kafka $(KAFKA)) -old bin/tidewire-$(OLD) -too-old bin/tidewire-$(TOO_OLD) -oldest bin/tidewire-$(OLDEST)
 
 # What `make abuse` passes on when given: ATTACK='half-open|pings', FOR=15s (each), QUIET=30s, DOC=abuse.md, JSON=abuse.json, KAFKA=3.9;
 # and ABUSEFLAGS for any other flag of tidewire-faults (`bin/tidewire-faults -h`).
@@ -326,12 +316,11 @@ abuse: ## the scenarios of `faults` that attack a cluster while it serves honest
 
 VERSION = github.com/tidewire/tidewire/server/version.release
 
-# The commits from which scenarios upgrade. OLD is the last release, 0.12.0. OLDEST is 0.1.0, and RELEASES are 0.5.0, 0.6.0
-# and 0.10.0, as scenarios_change.go names them. A SLICE needs only OLD.
-# `.ci/run` tests the phone clients that differ from OLD.
+# The commits from which scenarios upgrade. OLD is the last release, 0.12.0, TOO_OLD the one before it, and OLDEST 0.1.0.
+# A SLICE needs only OLD. `.ci/run` tests the phone clients that differ from OLD.
 OLD ?= 6b83ff7c
+TOO_OLD = a9cf2de5
 OLDEST = 1add8f4dbd05
-RELEASES = deec826a 39467066 6e3ac9b6
 .PHONY: old
 old:
 	@test -e bin/tidewire-$(OLD) || { git cat-file -e '$(OLD)^{commit}' 2>/dev/null || { \

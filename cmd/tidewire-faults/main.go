@@ -72,7 +72,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	bin := f.String("tidewire", "bin/tidewire", "the `program` to run as nodes")
 	old := f.String("old", "", "the `program` of the last release, for the scenario upgrade")
 	oldest := f.String("oldest", "", "the `program` of the first release, for the scenario upgrade-oldest")
-	releases := f.String("releases", "bin", "the `folder` with tidewire-COMMIT of 0.5.0, 0.6.0 and 0.10.0, for the other upgrades")
+	tooOld := f.String("too-old", "", "the `program` of the release before the last one, for the scenario upgrade-refused")
 	root := f.String("root", ".", "the source `tree`")
 	kafka := f.String("kafka", "4", "release `line` of Kafka")
 	keep := f.Bool("keep", false, "keep the directories of runs that passed")
@@ -147,7 +147,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case *seed == 0:
 		*seed = rand.Uint64N(1 << 32)
 	}
-	for _, path := range []*string{old, oldest, releases} {
+	for _, path := range []*string{old, oldest, tooOld} {
 		if *path == "" {
 			continue
 		}
@@ -158,7 +158,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		}
 	}
 	passed, failed := 0, 0
-	r := &faults.Runner{Root: *root, Tidewire: program, Old: *old, Oldest: *oldest, Releases: *releases, Version: *kafka, Dir: *dir, Progress: stderr, Keep: *keep, Loopback: *loopback, Soak: *soak, Brief: *slice > 0}
+	r := &faults.Runner{Root: *root, Tidewire: program, Old: *old, Oldest: *oldest, TooOld: *tooOld, Version: *kafka, Dir: *dir, Progress: stderr, Keep: *keep, Loopback: *loopback, Soak: *soak, Brief: *slice > 0}
 	defer func() {
 		if err := r.Close(); err != nil {
 			fmt.Fprintln(stderr, "tidewire-faults: clean up:", err)

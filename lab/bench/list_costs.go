@@ -88,7 +88,7 @@ func listMetrics() (all []Metric) {
 	)
 }
 
-// listTargets returns the targets of the scenario lists. `make bench` gives it 0.8.0 as the old build, and 0.9.0 as the
+// listTargets returns the targets of the scenario lists. They were set against 0.8.0 as the old build, and 0.9.0 as the
 // previous one.
 func listTargets() []Target {
 	all := []Target{

@@ -22,7 +22,7 @@ type Runner struct {
 	Tidewire string // path of the program
 	Old      string // path of the last release's program; empty: there is none
 	Oldest   string // path of the first release's program; empty: there is none
-	Releases string // folder with the programs of other releases, named tidewire-COMMIT
+	TooOld   string // TooOld is the program of the release before the last one, or empty.
 	Version  string // Kafka's release line: 4 or 3.9
 	Dir      string // folder for logs and data; each run gets a folder in it
 	Progress io.Writer
@@ -232,7 +232,7 @@ func (r *Runner) run(ctx context.Context, s Scenario, seed uint64, dir string, r
 	nodes.Watch(load)
 	edges.Watch(load)
 	at := &Rig{Net: r.net, Kafka: r.kafka, Nodes: nodes, Edges: edges, Disks: disks, Load: load, Topic: topic, Parts: s.Partitions, logf: r.logf, Brief: r.Brief, Rand: rngOf(s.Name, seed),
-		For: min(max(r.Soak, short), long), release: r.release}
+		For: min(max(r.Soak, short), long)}
 	history, err := r.drive(ctx, at, s)
 	// Stop the nodes, because the judge needs the cores.
 	err = errors.Join(err, nodes.Died(), edges.Died(), disks.end(edges, nodes))
@@ -262,12 +262,6 @@ func (r *Runner) edgesOf(nodes *rig.Nodes, count int) (*rig.Nodes, error) {
 // equip gives the nodes the disks or the program that the scenario needs. The error is ErrNotRun if
 // that is not possible.
 func (r *Runner) equip(s Scenario, nodes *rig.Nodes, dir string) (disks disks, err error) {
-	for _, commit := range s.Releases {
-		_, err := os.Stat(r.release(commit))
-		if err != nil {
-			return nil, fmt.Errorf("%w: there is no earlier build (%w): `make faults` builds one if the repository has its history", ErrNotRun, err)
-		}
-	}
 	for _, n := range nodes.List {
 		if s.Disk > 0 {
 			d, err := newDisk(dir, n.Name, s.Disk, !s.DiskHangs)
@@ -280,8 +274,8 @@ func (r *Runner) equip(s Scenario, nodes *rig.Nodes, dir string) (disks disks, e
 			flag, program := "-old", r.Old
 			if s.Oldest {
 				flag, program = "-oldest", r.Oldest
-			} else if len(s.Releases) > 0 {
-				flag, program = "-releases", r.release(s.Releases[0])
+			} else if s.TooOld {
+				flag, program = "-too-old", r.TooOld
 			}
 			if _, err := os.Stat(program); program == "" || err != nil {
 				return disks, fmt.Errorf("%w: there is no earlier build (%s %q): `make faults` builds one if the repository has its history", ErrNotRun, flag, program)
@@ -291,8 +285,6 @@ func (r *Runner) equip(s Scenario, nodes *rig.Nodes, dir string) (disks disks, e
 	}
 	return disks, nil
 }
-
-func (r *Runner) release(commit string) string { return filepath.Join(r.Releases, "tidewire-"+commit) }
 
 // drive runs the scenario under load.
 func (r *Runner) drive(ctx context.Context, at *Rig, s Scenario) (verify.History, error) {

@@ -44,8 +44,8 @@ type Scenario struct {
 	Clock bool
 	// Old makes all nodes start with an earlier build: the last release, or with Oldest the first one.
 	Old, Oldest bool
-	// Releases are the commits of other releases that the scenario needs. With Old, the nodes start with the first.
-	Releases []string
+	// TooOld makes that earlier build the release before the last one.
+	TooOld bool
 	// Run breaks the cluster while it is under load, and repairs it.
 	Run func(ctx context.Context, r *Rig) error
 	// Measure, if not nil, returns figures from the history for the report.
@@ -83,8 +83,7 @@ type Rig struct {
 	Led   []string // partitions that the broken node coordinated, named as in package verify
 	logf  func(format string, args ...any)
 
-	release func(commit string) string // returns the program of one of Scenario.Releases
-	figures []Figure                   // what Scenario.Run has measured itself
+	figures []Figure // what Scenario.Run has measured itself
 
 	mu     sync.Mutex
 	Events []Event

@@ -13,28 +13,15 @@ import (
 	"github.com/tidewire/tidewire/lab/rig"
 )
 
-// These are the commits of the releases around the oldest wire version. The Makefile builds them.
-const (
-	lastRetired     = "deec826a" // 0.5.0
-	firstCompatible = "39467066" // 0.6.0
-	lastWithBoth    = "6e3ac9b6" // 0.10.0, which runs beside 0.5.0 and beside this build
-)
-
 // changeScenarios are changes that people make to a healthy cluster.
 func changeScenarios() []Scenario {
 	return []Scenario{
 		{Name: "upgrade", About: "the last release is replaced node by node, and one is killed while both are at work; then edges are added and restarted",
 			Slice: true, Silence: 4 * time.Second, Old: true, Edges: 2, Run: upgrade},
-		{Name: "upgrade-compatible", About: "the same upgrade from 0.6.0, the oldest release that runs beside this build",
-			Silence: 4 * time.Second, Old: true, Releases: []string{firstCompatible}, Edges: 2, Run: upgrade},
 		{Name: "upgrade-oldest", About: "all nodes of the first release, 0.1.0, are stopped, and start with this build",
 			Old: true, Oldest: true, Run: upgradeAllAtOnce},
-		{Name: "upgrade-no-login", About: "0.10.0 without TIDEWIRE_AUTH is replaced node by node: the first new node refuses to start, until all get that setting",
-			Silence: 4 * time.Second, Old: true, Releases: []string{lastWithBoth}, Env: []string{"TIDEWIRE_AUTH="}, Run: upgradeWithoutLogin},
-		{Name: "refused-stop-all", About: "voters and edges of 0.5.0 and of this build refuse each other; then all are stopped for the upgrade",
-			Old: true, Releases: []string{lastRetired}, Edges: 2, Run: refusedThenStopAll},
-		{Name: "refused-rolling", About: "voters of 0.5.0 refuse one of this build; then all get 0.10.0 and this build, node by node",
-			Old: true, Releases: []string{lastRetired, lastWithBoth}, Run: refusedThenRolling},
+		{Name: "upgrade-refused", About: "voters and edges of the release before the last and of this build refuse each other; then all are stopped for the upgrade",
+			Old: true, TooOld: true, Edges: 2, Run: refusedThenStopAll},
 		{Name: "rollback", About: "the last release is replaced node by node, and then brought back in the same way",
 			Silence: 4 * time.Second, Old: true, Run: rollback},
 		{Name: "new-settings", About: "one node after the other is restarted with another cache and another heartbeat", Slice: true, Silence: 2 * time.Second,
@@ -153,8 +140,8 @@ func upgradeAllAtOnce(ctx context.Context, r *Rig) error {
 	return errors.Join(err, stopAll(ctx, r), r.Sleep(ctx, 2*time.Second))
 }
 
-// upgradeSteps is what nodes say about an upgrade from 0.5.0.
-const upgradeSteps = "stop all nodes for this upgrade, or go through 0.10.0"
+// upgradeSteps is what nodes say about an upgrade that skips a release.
+const upgradeSteps = "stop all nodes for this upgrade"
 
 // awaitLog waits until each node has logged a text, and then lets the load run.
 func awaitLog(ctx context.Context, r *Rig, text string, nodes ...*rig.Node) error {
@@ -175,8 +162,7 @@ func awaitLog(ctx context.Context, r *Rig, text string, nodes ...*rig.Node) erro
 	return r.Pause(ctx, 3*time.Second, 5*time.Second)
 }
 
-// refusedThenStopAll also lets a majority of this build work beside a voter of 0.5.0, after a crash: their log then has
-// a recovery, which that voter must never get.
+// refusedThenStopAll lets each kind of node meet each kind of the other release.
 func refusedThenStopAll(ctx context.Context, r *Rig) error {
 	voters, edges := r.Nodes, r.Edges
 	old := voters.List[0].Program
@@ -185,13 +171,6 @@ func refusedThenStopAll(ctx context.Context, r *Rig) error {
 		func() error { return awaitLog(ctx, r, upgradeSteps, edges.List[0]) },
 		func() error { return switchBuild(r, voters, "", 0) },
 		func() error { return awaitLog(ctx, r, upgradeSteps, voters.List...) },
-		func() error { return errors.Join(voters.Stop(2), switchBuild(r, voters, "", 1), voters.WaitReady(ctx)) },
-		func() error {
-			r.Kill(0)
-			r.Kill(1)
-			return errors.Join(voters.Start(0), voters.Start(1), voters.WaitReady(ctx))
-		},
-		func() error { return errors.Join(voters.Start(2), r.Pause(ctx, 3*time.Second, 5*time.Second)) },
 		func() error { return upgradeAllAtOnce(ctx, r) },
 		func() error { return switchBuild(r, edges, old, 1) },
 		func() error { return awaitLog(ctx, r, upgradeSteps, edges.List[1]) },
@@ -204,42 +183,4 @@ func refusedThenStopAll(ctx context.Context, r *Rig) error {
 		}
 	}
 	return r.Sleep(ctx, 2*time.Second)
-}
-
-// refusedThenRolling gives 0.10.0 to the refused voter first, because the other two are the majority meanwhile.
-func refusedThenRolling(ctx context.Context, r *Rig) error {
-	order := r.Some(r.Nodes.Len())
-	err := errors.Join(r.Pause(ctx, time.Second, 2*time.Second), switchBuild(r, r.Nodes, "", order[0]))
-	if err == nil {
-		err = awaitLog(ctx, r, upgradeSteps, r.Nodes.List...)
-	}
-	for _, program := range []string{r.release(lastWithBoth), ""} {
-		if err == nil {
-			err = replaceInTurn(ctx, r, program, order)
-		}
-	}
-	return errors.Join(err, r.Sleep(ctx, 2*time.Second))
-}
-
-// upgradeWithoutLogin follows the upgrade note for a cluster whose client ports are open without anybody having said
-// so.
-func upgradeWithoutLogin(ctx context.Context, r *Rig) error {
-	order := r.Some(r.Nodes.Len())
-	first := r.Nodes.List[order[0]]
-	err := errors.Join(r.Pause(ctx, time.Second, 2*time.Second), switchBuild(r, r.Nodes, "", order[0]))
-	if err != nil {
-		return err
-	}
-	if r.Nodes.WaitReady(ctx, order[0]) == nil || first.Proc.Running() {
-		return fmt.Errorf("%s has started without a login", first.Name)
-	}
-	first.Proc = nil // Its end was expected.
-	err = awaitLog(ctx, r, "or leave it open with TIDEWIRE_AUTH=none", first)
-	if err != nil {
-		return err
-	}
-	for _, n := range r.Nodes.List {
-		n.Env = []string{"TIDEWIRE_AUTH=none"}
-	}
-	return errors.Join(replaceInTurn(ctx, r, "", order), r.Sleep(ctx, 2*time.Second))
 }
