@@ -59,8 +59,7 @@ ALONE = TIDEWIRE_TEST_KAFKA=off TIDEWIRE_TEST_NODE=off TIDEWIRE_TEST_BROWSER=off
 
 # These packages run whole nodes or other programs, so `test` leaves them to `e2e`. Go's test cache does not see what another
 # program reads, so they run every time.
-E2E = ./server/node ./lab/bench/... ./lab/verify ./lab/e2e/... ./lab/faults/... \
-  ./lab/licences ./lab/rig ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo ./cmd/tidewire-faults
+E2E = ./server/node ./lab/... ./cmd/...
 TESTED = $(filter-out ./server/node,$(LONGEST)) $$($(GO) list ./... | grep -vxF "$$($(GO) list $(E2E))" | xargs)
 
 test: $(if $(WITH_E2E),e2e) ## the tests of the packages, which need nothing but Go; a later run repeats only what a change affects
@@ -168,8 +167,8 @@ missing:
 
 # Packages with tests that start other programs. They begin with the longest, so that no processor is idle at the end.
 # Only kafkatest is before them: on a new machine, it leaves an archive of classes with which brokers start twice as fast.
-REAL = ./kafkaio/kafkatest ./kafkaio ./lab/e2e/browsertest ./lab/e2e/jstest ./server/node ./lab/e2e/sdktest ./lab/e2e/tabletest ./lab/e2e/proxytest \
-  ./lab/e2e/emergencytest ./lab/e2e/registrytest ./lab/e2e/backendtest ./lab/e2e/deploytest ./lab/e2e/installtest ./cmd/tidewire ./lab/verify
+REAL = ./kafkaio/kafkatest ./kafkaio ./lab/e2e/browsertest ./lab/e2e/jstest ./server/node ./lab/e2e/sdktest ./lab/e2e/tabletest ./lab/e2e/... \
+  ./cmd/tidewire ./lab/verify
 TEST_REAL = TIDEWIRE_TEST_EMBEDDED=off GO='$(GO)' testdata/gotest.sh real "$(1)" $$(testdata/skipped.sh) -count 1 -timeout 30m -p $(PACKAGES) -parallel $(PARALLEL)
 
 .PHONY: real
@@ -201,10 +200,9 @@ apk: ## a shrunk, signed APK of examples/android, without Android's SDK
 UNRACED = ./bridge/internal/ledger ./server/config ./internal/jsontext ./bridge/internal/state/keytree ./kafkaio/internal/recordbatch \
   ./bridge/internal/state/keyindex ./replication/election ./wsedge/auth ./wsedge/filter
 # They test and measure nodes from outside. What they start is built without the detector, or is raced in its own package.
-UNRACED += ./lab/e2e/% ./lab/bench ./lab/bench/% ./lab/faults ./lab/faults/% \
-  ./lab/licences ./lab/rig ./lab/verify ./cmd/tidewire-faults ./kafkaio/kafkatest
+UNRACED += ./lab/% ./kafkaio/kafkatest
 # They run whole nodes, as ./server/node does, and would take as long again.
-UNRACED += ./cmd/tidectl ./cmd/tidewire ./cmd/tidewire-demo
+UNRACED += ./cmd/%
 
 # The packages with a test file that has this expression.
 WITH = $(sort $(patsubst %/,./%,$(dir $(shell git grep -l --untracked '$(1)' -- '*_test.go' ':!:testdata'))))

@@ -43,6 +43,16 @@ var importRules = []struct {
 		never:    "bridge/... kafkaio/... wsedge/... replication/...",
 	},
 	{
+		why:      "only programs and the lab put a node together",
+		packages: "bridge/... cache kafkaio/... wsedge/... replication/... internal/... clients/... examples/...",
+		never:    "server/... lab/...",
+	},
+	{
+		why:      "the lab tests and measures the server from outside",
+		packages: "server/... cmd/tidewire-demo",
+		never:    "lab/...",
+	},
+	{
 		why:      "the replica can be read and changed without the state",
 		packages: "bridge/internal/replica",
 		never:    "bridge/internal/state/... go.etcd.io/bbolt",
@@ -70,7 +80,7 @@ var importRules = []struct {
 	{
 		why:      "the server ships nothing that tests or measures it",
 		packages: "cmd/tidewire",
-		never: "lab/e2e/... lab/... " +
+		never: "lab/... " +
 			"internal/testutil/... internal/...test bridge/...test clients/...test kafkaio/...test replication/...test wsedge/...test",
 	},
 }

@@ -60,7 +60,9 @@ func makeTrace(t *testing.T, tier string) (trace string) {
 // packagesIn returns the packages that a trace gives to the runs of gotest.sh whose names match.
 func packagesIn(t *testing.T, trace, names string) []string {
 	t.Helper()
-	return wordsOf(t, `gotest\.sh (?:`+names+`) "?((?:\./[\w/.-]+ ?)+)`, trace)
+	patterns := wordsOf(t, `gotest\.sh (?:`+names+`) "?((?:\./[\w/.-]+ ?)+)`, trace)
+	listed := shellOutput(t, "go list "+strings.Join(patterns, " "))
+	return strings.Fields(strings.ReplaceAll(listed, "github.com/tidewire/tidewire/", "./"))
 }
 
 func suitesByHand(t *testing.T) []string {
