@@ -9,6 +9,8 @@ type TombstoneQuery struct {
 	Key    []byte
 	Prefix bool
 	After  Position
+	// Held has the positions of a reader that resumes, by partition. It may have got its rows under other settings.
+	Held map[int32]Position
 }
 
 // Tombstones is the answer to a TombstoneQuery.

@@ -200,6 +200,47 @@ func TestAResumeGetsAGapForUnknownTombstones(t *testing.T) {
 	})
 }
 
+// Other settings take rows from their subjects without any record, so not even a client at the head has recovered.
+func TestAResumeGetsAGapAfterTheMappingHasChanged(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		s := newOrderShop(t, 2, "${to}/${key}")
+		s.write(&kafkatest.Record{Topic: "orders", Key: []byte("1"), Value: []byte(`{"to":"anna","by":"ben"}`)})
+		before := s.vectorNow()
+		restart := func(template string) {
+			mine, _ := bridge.ParseMapping("mine+state=orders:" + template)
+			s.stop(1)
+			s.stop(0)
+			for i, n := range s.nodes {
+				n.cfg.Mappings = []*bridge.Mapping{mine}
+				s.start(i)
+			}
+			s.waitReady()
+			time.Sleep(20 * time.Second) // The resync point closes meanwhile.
+		}
+		check := func(when, subject, vector, gap string) {
+			t.Helper()
+			for node := range s.nodes {
+				if subbed, _ := s.catchUp(node, subject, `,"resume":`+vector); subbed.Gap != gap {
+					t.Errorf("%s, %s on node %d has the gap %q, want %q", when, subject, node, subbed.Gap, gap)
+				}
+			}
+		}
+		restart("${to}/${key}")
+		check("with the same mapping", "/mine/anna/*", before, "")
+		restart("${by}/${key}")
+		check("with another mapping", "/mine/anna/*", before, "evicted")
+		check("with another mapping", "/mine/anna/1", before, "evicted")
+		check("with another mapping", "/mine/ben/1", before, "")
+
+		s.write(anOrder("2", "anna"))
+		after := s.vectorNow()
+		restart("${by}/${key}")
+		check("after one more restart", "/mine/anna/*", before, "evicted")
+		check("after one more restart", "/mine/anna/*", after, "")
+	})
+}
+
 // The tombstones must neither be lost within a gap's range, nor overtake that gap.
 func TestTombstonesAmongUnreadableRecords(t *testing.T) {
 	t.Parallel()

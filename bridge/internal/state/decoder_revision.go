@@ -33,7 +33,7 @@ func (t *table) metRevision() port.Revision {
 func (t *table) updateRevision() port.Revision {
 	if met := t.metRevision(); met > t.revision.Load() {
 		for _, x := range t.indexes {
-			x.openResyncPoint()
+			x.openResyncPointForSettings()
 		}
 		t.revision.Raise(met)
 	}

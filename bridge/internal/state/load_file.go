@@ -68,10 +68,13 @@ func (g *generation) loadResyncPoints(m *manifest) {
 		if !x.isEmpty() {
 			continue
 		}
-		saved := m.Indexes[x.name]
+		saved, wasSaved := m.Indexes[x.name]
 		if lackedExtensions || m.Indexes != nil && saved.SettingsHash != x.settingsHashIn(m) {
 			g.log.Info().Str("subjects", x.name).Msg("the settings have changed: clients that resume get the whole state")
 			x.openResyncPoint()
+			if wasSaved { // A new mapping has had no readers.
+				x.openResyncPointForSettings()
+			}
 		} else {
 			x.mergeResyncPoint(saved.Resync)
 		}

@@ -27,6 +27,10 @@ type resyncPoint struct {
 	// SettingsChangedAt is the time of the latest change of settings on any node, as far as this node knows, in Unix
 	// milliseconds. It is 0 if there was none.
 	SettingsChangedAt int64 `json:"Changed,omitempty"`
+	// IsOpenForSettings and SettingsHeads are like IsOpen and Heads, but only for changes of settings that are known to
+	// have happened. Those may have taken rows from a mapping's subjects, which also concerns readers without state.
+	IsOpenForSettings bool            `json:"SettingsOpen,omitempty"`
+	SettingsHeads     []port.Position `json:"SettingsHeads,omitempty"`
 
 	openUntil time.Time // openUntil is the earliest time at which the resync point may close.
 }
@@ -41,6 +45,12 @@ func (p *resyncPoint) open() {
 	p.openUntil = time.Now().Add(resyncOpenTime)
 }
 
+// openForSettings is open for a change of the settings or of the decoder's revision.
+func (p *resyncPoint) openForSettings() {
+	p.open()
+	p.IsOpenForSettings = true
+}
+
 // noteSettingsChange records that some node's settings changed at the time changed. This node has been comparing its
 // settings with the others' since comparesSince. Both times are in Unix milliseconds.
 //
@@ -50,7 +60,7 @@ func (p *resyncPoint) open() {
 func (p *resyncPoint) noteSettingsChange(changed, comparesSince int64) (missed bool) {
 	missed = changed > p.SettingsChangedAt && changed <= comparesSince
 	if missed {
-		p.open()
+		p.openForSettings()
 	}
 	p.SettingsChangedAt = max(p.SettingsChangedAt, changed)
 	return missed
@@ -61,7 +71,10 @@ func (p *resyncPoint) mayClose() bool { return p.IsOpen && time.Now().After(p.op
 
 // close closes the resync point at the given heads, which are indexed by partition.
 func (p *resyncPoint) close(heads []port.Position) {
-	p.IsOpen = false
+	if p.IsOpenForSettings {
+		p.SettingsHeads = heads
+	}
+	p.IsOpen, p.IsOpenForSettings = false, false
 	p.Heads = heads
 }
 
@@ -80,22 +93,38 @@ func (p *resyncPoint) covers(held map[int32]port.Position) bool {
 	return true
 }
 
+// coversSettings reports whether a client that resumes from these positions may have rows from other settings.
+func (p *resyncPoint) coversSettings(held map[int32]port.Position) bool {
+	return (&resyncPoint{IsOpen: p.IsOpenForSettings, Heads: p.SettingsHeads}).covers(held)
+}
+
 // merge extends the resync point to also cover the clients that another one covers. The other one comes from the disk
 // store, or from an edge node's voter.
 func (p *resyncPoint) merge(other resyncPoint) {
 	if other.IsOpen {
 		p.open()
 	}
-	heads := slices.Clone(p.Heads)
-	for i, head := range other.Heads {
+	p.IsOpenForSettings = p.IsOpenForSettings || other.IsOpenForSettings
+	p.Heads = laterHeads(p.Heads, other.Heads)
+	p.SettingsHeads = laterHeads(p.SettingsHeads, other.SettingsHeads)
+	p.SettingsChangedAt = max(p.SettingsChangedAt, other.SettingsChangedAt)
+}
+
+// laterHeads returns the later position of each partition.
+func laterHeads(own, other []port.Position) []port.Position {
+	heads := slices.Clone(own)
+	for i, head := range other {
 		if i == len(heads) {
 			heads = append(heads, head)
 		} else if head.After(heads[i]) {
 			heads[i] = head
 		}
 	}
-	p.Heads = heads
-	p.SettingsChangedAt = max(p.SettingsChangedAt, other.SettingsChangedAt)
+	return heads
+}
+
+func (x *index) openResyncPointForSettings() {
+	x.update(func(*keyindex.Index) { x.resync.openForSettings() })
 }
 
 func (x *index) openResyncPoint() {

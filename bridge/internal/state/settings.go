@@ -113,7 +113,7 @@ func (s *Service) compareSettings(ctx context.Context) {
 	}
 	for _, name := range others.Differ {
 		if x := indexes[name]; x != nil {
-			x.openResyncPoint()
+			x.openResyncPointForSettings()
 		}
 	}
 	for name, changed := range others.Changed {

@@ -69,6 +69,7 @@ func (s *Service) MissingTombstones(ctx context.Context, q port.TombstoneQuery) 
 	if err != nil {
 		return to, err
 	}
+	r.generation.updateRevision()
 	found, err := r.answer(new(keyindex.TombstoneList))
 	return found.MissingTo, err
 }
@@ -121,8 +122,27 @@ func (r *tombstoneReader) missingInCache() (to port.Position, isCached bool) {
 		if neverDerived, _ := p.index.keys.MissingTombstones(r.TombstoneQuery, from); neverDerived > from {
 			to = l.BeforeAny(neverDerived)
 		}
+		if r.mayHaveRemappedRows(p.index) {
+			to = l.Head()
+		}
 	})
 	return to, isCached
+}
+
+// mayHaveRemappedRows reports whether a change of settings may have taken rows from the reader's subject, for which no
+// tombstone exists. The caller holds the index's lock.
+func (r *tombstoneReader) mayHaveRemappedRows(x *index) bool {
+	if r.Held == nil || !x.resync.coversSettings(r.Held) {
+		return false
+	}
+	isExistingKey := false
+	if !r.Prefix {
+		x.keys.Each(r.Key, false, func(_ []byte, exists bool, _ keyindex.Tag) bool {
+			isExistingKey = exists
+			return false
+		})
+	}
+	return !isExistingKey
 }
 
 func (r *tombstoneReader) awaitIndex(ctx context.Context) (err error) {
@@ -206,6 +226,7 @@ func (r *tombstoneReader) sharedList(ctx context.Context, next port.Offset) (*ke
 func (r *tombstoneReader) answer(list *keyindex.TombstoneList) (found port.Tombstones, err error) {
 	r.index.mu.Lock()
 	neverDerived, evicted := r.index.keys.MissingTombstones(r.TombstoneQuery, r.from)
+	isRemapped := r.mayHaveRemappedRows(r.index)
 	r.index.mu.Unlock()
 	missingTo, next := max(neverDerived, evicted), list.Next(r.TP.Partition)
 	for _, t := range list.From(r.TP.Partition, r.from) {
@@ -233,6 +254,9 @@ func (r *tombstoneReader) answer(list *keyindex.TombstoneList) (found port.Tombs
 		found.Head = l.BeforeAny(next)
 		if missingTo > r.from {
 			found.MissingTo = l.BeforeAny(missingTo)
+		}
+		if isRemapped {
+			found.MissingTo = l.Head()
 		}
 	})
 	return found, err

@@ -67,10 +67,7 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 	// The query must check the client's positions against the state's resync points, unless the client has
 	// stayed connected to this node and the topic has had no invalidation since it subscribed.
 	if positions != nil && (op.Since == 0 || svc.WasInvalidated(op.Subject.Topic, op.Since)) {
-		held = make(map[int32]bridge.Position, len(op.Resume))
-		for _, at := range op.Resume {
-			held[at.Partition] = at.Position
-		}
+		held = heldBy(op)
 	}
 	o := &Opening{Within: op.Held, Starts: make([]Start, 0, len(partitions))}
 	limit := resumeLimitOf(op)
@@ -117,6 +114,15 @@ func (svc *Service) stateAfter(ctx context.Context, op *protocol.Op, view bridge
 		o.Starts[i].List.priority = priority
 	}
 	return o, nil
+}
+
+// heldBy returns the positions of a resume by partition.
+func heldBy(op *protocol.Op) map[int32]bridge.Position {
+	held := make(map[int32]bridge.Position, len(op.Resume))
+	for _, at := range op.Resume {
+		held[at.Partition] = at.Position
+	}
+	return held
 }
 
 // resumeState sets the start of one partition for a resuming client. It returns false if the node cannot tell

@@ -38,7 +38,7 @@ func tombstoneWarning(view bridge.TopicView) string {
 	if !view.State {
 		return "Deletions and moves of rows do not arrive, because the node has no state of this mapping: have the operator read tidectl status."
 	}
-	return "Deletions and moves of rows may be missing, because the node does not know those from so long ago: for the current rows, use state."
+	return "Deletions and moves of rows may be missing, because the node does not know all since then: for the current rows, use state."
 }
 
 // checkTombstones sets TombstoneGapTo in the starts of a subscription without state. If any tombstones may be missing,
@@ -50,13 +50,19 @@ func (svc *Service) checkTombstones(ctx context.Context, op *protocol.Op, view b
 	if !view.State {
 		op.Warnings.Add(tombstoneWarning(view))
 	}
+	var held map[int32]bridge.Position
+	if op.Resumed {
+		held = heldBy(op)
+	}
 	for i := range o.Starts {
 		st := &o.Starts[i]
 		if st.From != FromIndex && st.From != FromReplay {
 			continue
 		}
+		q := tombstoneQuery(&op.Subject, st.Partition, st.Pos)
+		q.Held = held
 		var err error
-		st.TombstoneGapTo, err = svc.Backend.MissingTombstones(ctx, tombstoneQuery(&op.Subject, st.Partition, st.Pos))
+		st.TombstoneGapTo, err = svc.Backend.MissingTombstones(ctx, q)
 		if err != nil {
 			return protocol.Unavailable("cannot look up the deletions of the mapping's rows now, because its state is loading; try again", err)
 		}
