@@ -11,14 +11,12 @@ import (
 )
 
 // The logs of all groups share their syncs through a journal. While it is in use, the logs alone may
-// lack entries after a power failure. So meta.json has journalFormat for that time, which older
-// builds refuse. A clean stop, or the next start, leaves the folder as those builds know it:
+// lack entries after a power failure. So meta.json has journalFormat for that time:
 //
 //	begin   create the journal, write journalFormat
 //	end     sync the logs (after a crash: replay the journal first), write dirFormat, remove the journal
 //
 // A kill between any two steps leaves a whole journal, or dirFormat, with which a journal is ignored.
-// A fenced folder has other numbers for both formats (format.go).
 
 // journalBytes is the size of the journal. The logs are synced whenever half of it is used.
 const journalBytes = 4 << 20
@@ -45,7 +43,7 @@ func (d *Dir) logs(cfg journal.Config) (*Logs, error) {
 	cfg.Open = space.opener(cfg.Open)
 	j, err := journal.Create(cfg)
 	if err == nil {
-		if err = d.setFormat(formatOf(true, d.isFenced), cfg.Open); err != nil {
+		if err = d.setFormat(journalFormat, cfg.Open); err != nil {
 			err = errors.Join(err, j.Close())
 		}
 	}
@@ -69,9 +67,6 @@ func (l *Logs) Close(timeout time.Duration) error {
 	go func() {
 		err := l.journal.Close()
 		if err == nil {
-			if l.dir.mayLiftFence != nil && l.dir.mayLiftFence() {
-				l.dir.isFenced = false
-			}
 			err = l.dir.endJournal(l.cfg.Open)
 		}
 		l.dir.Close()
@@ -107,7 +102,7 @@ func (d *Dir) replay(open journal.Opener) error {
 }
 
 func (d *Dir) endJournal(open journal.Opener) error {
-	if err := d.setFormat(formatOf(false, d.isFenced), open); err != nil {
+	if err := d.setFormat(dirFormat, open); err != nil {
 		return err
 	}
 	return journal.Remove(d.path)

@@ -222,8 +222,8 @@ func entry(i int) *raft.Log {
 }
 
 // A folder of an older release is used, stopped, and recovered after a crash, and the power fails
-// before each step of that. This build then has every confirmed entry. So has an older one, unless
-// it refuses the format.
+// before each step of that. This build then has every confirmed entry. So have the logs alone, unless
+// the format says that they need the journal.
 func TestFormatChangesSurviveEveryStep(t *testing.T) {
 	dir, want := t.TempDir(), []*raft.Log{entry(1)}
 	if err := os.WriteFile(filepath.Join(dir, "meta.json"), []byte(`{"format":1,"node":"a","groups":3,"peers":["a","b"]}`), 0o600); err != nil {
@@ -243,7 +243,7 @@ func TestFormatChangesSurviveEveryStep(t *testing.T) {
 		m.before = func() {
 			dir := image(t, m)
 			formats[metaOf(t, dir).Format]++
-			if metaOf(t, dir).Format == 1 {
+			if format := metaOf(t, dir).Format; format == 1 || format == 3 {
 				withoutJournal(t, dir, hasAll)
 			}
 			d, err := OpenDir(dir, testMeta)
@@ -279,15 +279,54 @@ func TestFormatChangesSurviveEveryStep(t *testing.T) {
 		}
 		p.logs.dir.Close()
 		m.before()
-		if got := metaOf(t, m.dir); got.Format != 1 || !slices.Equal(got.Peers, testMeta.Peers) {
+		if got := metaOf(t, m.dir); got.Format != 3 || !slices.Equal(got.Peers, testMeta.Peers) {
 			t.Errorf("after a clean stop meta.json has %+v", got)
 		}
 		if _, err := os.Stat(filepath.Join(m.dir, journal.Name)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the journal after a clean stop: %v", err)
 		}
 	}
-	if formats[1] < 10 || formats[2] < 10 {
+	if formats[1] == 0 || formats[1]+formats[3] < 10 || formats[4] < 10 || len(formats) != 3 {
 		t.Errorf("steps by format: %v", formats)
+	}
+}
+
+// Releases have left folders of all four formats. The even ones stand for a crash, after which the logs need the journal.
+func TestEveryFormatOpens(t *testing.T) {
+	m := newMachine(t.TempDir(), 1)
+	p, err := startProcess(m, 64<<10)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []*raft.Log{entry(1), entry(2), entry(3)}
+	if err := p.wals[0].StoreLogs(want); err != nil {
+		t.Fatal(err)
+	}
+	dirs := map[int]string{2: image(t, m), 4: image(t, m)}
+	if err := p.stop(); err != nil {
+		t.Fatal(err)
+	}
+	dirs[1], dirs[3] = image(t, m), image(t, m)
+	for format, dir := range dirs {
+		meta := fmt.Appendf(nil, `{"format":%d,"node":"a","groups":3,"peers":["a","b"],"boot":"an earlier one"}`, format)
+		if err := os.WriteFile(filepath.Join(dir, "meta.json"), meta, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d, err := OpenDir(dir, testMeta)
+		if err != nil {
+			t.Fatalf("format %d: %v", format, err)
+		}
+		d.Close()
+		if !d.WasUnclean() || metaOf(t, dir).Boot == "" {
+			t.Errorf("format %d: the folder has lost its boot id", format)
+		}
+		withoutJournal(t, dir, func(s raft.LogStore) error {
+			got, err := entriesOf(s)
+			if !same(got, want) {
+				t.Errorf("format %d: the log has %d of %d entries", format, len(got), len(want))
+			}
+			return err
+		})
 	}
 }
 
