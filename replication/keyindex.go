@@ -5,8 +5,6 @@ import (
 	"errors"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/replication/peerpb"
@@ -27,9 +25,6 @@ func (e *Edge) KeyOffsets(ctx context.Context, q port.OffsetQuery) (port.KeyOffs
 		Topic: q.TP.Topic, Partition: q.TP.Partition, Identity: q.Identity, Key: q.Key, IsPrefix: q.IsPrefix, From: int64(q.From), To: int64(q.To),
 		Newest: int32(q.Newest),
 	})
-	if status.Code(err) == codes.Unimplemented {
-		err = errors.ErrUnsupported
-	}
 	return port.KeyOffsets{
 		Coverage: port.Coverage(reply.GetCoverage()), Offsets: convertOffsets[port.Offset](reply.GetOffsets()), To: port.Offset(reply.GetTo()),
 		From: port.Offset(reply.GetFrom()), IsBackfilling: reply.GetIsBackfilling(),

@@ -43,7 +43,7 @@ func toStateStatus(err error) error {
 }
 
 func fromStateStatus(err error) error {
-	if code := status.Code(err); code == codes.NotFound || code == codes.Unimplemented {
+	if status.Code(err) == codes.NotFound {
 		return remoteError{bridge.ErrNoCopy, status.Convert(err).Message()}
 	}
 	return err

@@ -19,7 +19,7 @@ func (n *Node) TimeIndexes(ctx context.Context, tp port.TopicPartition) [][]byte
 	return n.timeIndexesOf(ctx, n.reachable(), tp)
 }
 
-// TimeIndexes implements bridge.Peers. Voters of older releases do not answer an edge node.
+// TimeIndexes implements bridge.Peers.
 func (e *Edge) TimeIndexes(ctx context.Context, tp port.TopicPartition) [][]byte {
 	return e.timeIndexesOf(ctx, slices.DeleteFunc(e.MemberIDs(), func(id port.NodeID) bool { return !e.alive(id) }), tp)
 }

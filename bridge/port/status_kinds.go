@@ -1,7 +1,7 @@
 package port
 
 // A ProblemKind classifies a TopicWarning or a NotServed, so that no program has to parse their messages. It is
-// empty for advice about a topic's records or settings, and in the status of nodes up to 0.6.0.
+// empty for advice about a topic's records or settings.
 type ProblemKind string
 
 // These values are part of /status.

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/timetext"
@@ -37,7 +36,7 @@ It first prints how many records it will skip or deliver again, and -dry-run sto
 Subscribers get the gap "seek". Lists are built again from the topic, and so include skipped records.
 See docs/failover.md.`
 
-// kafkaRequest is the body of both commands. Release 0.6.0 refuses the fields after To, so they are left out if unset.
+// kafkaRequest is the body of both commands.
 type kafkaRequest struct {
 	Topic       string `json:"topic,omitempty"`
 	To          string `json:"to"`
@@ -82,11 +81,7 @@ func (c *kafkaCommand) run(ctx context.Context, done string) error {
 	if c.request.DryRun {
 		done = "This was a dry run: nothing has changed."
 	}
-	err := m.change(ctx, "/admin/"+c.Name(), c.request, done)
-	if err != nil && strings.Contains(err.Error(), "json: unknown field") {
-		return fmt.Errorf("the node is too old for these flags, and has changed nothing: %w", err)
-	}
-	return err
+	return m.change(ctx, "/admin/"+c.Name(), c.request, done)
 }
 
 func runFailover(ctx context.Context, args []string, e env) error {
@@ -113,7 +108,7 @@ func runSeek(ctx context.Context, args []string, e env) error {
 		return fmt.Errorf("%w: seek needs the name of one topic (see tidectl seek -h)", errUsage)
 	}
 	to := c.request.To
-	// Older nodes take only RFC 3339, and an age must mean the same time if the request goes on to another node.
+	// An age must mean the same time if the request goes on to another node.
 	if at, ok := timetext.ParseInstant(to, time.Now()); ok {
 		to = at.Format(time.RFC3339Nano)
 	}

@@ -79,10 +79,6 @@ func TestOneProblemForEachCause(t *testing.T) {
 			f.stopKafka()
 			f.Nodes[0].Ready, f.Nodes[0].Kafka.Brokers = false, nil
 		}, Down, "Kafka is unreachable", "the error of n2"},
-		{"older node while Kafka is down", func(f *fixture) {
-			f.stopKafka()
-			f.Nodes[0].Kafka, f.Nodes[0].Warnings = nil, []port.TopicWarning{{Message: "cannot fetch"}}
-		}, Down, "Kafka is unreachable", ""},
 		{"wrong address", func(f *fixture) {
 			f.stopKafka()
 			for _, n := range f.Nodes {
@@ -91,10 +87,6 @@ func TestOneProblemForEachCause(t *testing.T) {
 		}, Down, "Kafka has not answered yet", "TIDEWIRE_KAFKA_BROKERS"},
 		{"refused login with open connections", func(f *fixture) { f.failKafka(port.KafkaRefusesLogin) }, Degraded, "Kafka refuses the login of n1, n2 and n3", "credentials"},
 		{"one node without Kafka", func(f *fixture) { f.Nodes[1].Kafka.Failure = port.KafkaUnreachable }, Degraded, "n2 cannot reach Kafka", "Other nodes report no failure"},
-		{"only the upgraded node is without Kafka", func(f *fixture) {
-			f.Nodes[0].Kafka, f.Nodes[2].Kafka = nil, nil
-			f.Nodes[1].Kafka.Failure = port.KafkaUnreachable
-		}, Degraded, "n2 cannot reach Kafka", "check --kafka on n2"},
 		{"asked of a starting node", func(f *fixture) {
 			f.Nodes, f.topics = []port.NodeStatus{{Node: "n1", NotReady: []string{"starting"}}}, nil
 		}, Unknown, "n1 is not ready", "normal while a node starts"},

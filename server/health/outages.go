@@ -61,10 +61,7 @@ func (d *diagnosis) findKafkaFailure(failure port.KafkaFailure) {
 	affectsAll := true
 	for _, n := range d.Nodes {
 		switch {
-		case n.Kafka == nil: // A starting node does not say, and an older one only by its warnings.
-			if n.Ready && !slices.ContainsFunc(n.Warnings, func(w port.TopicWarning) bool { return w.Topic == "" }) {
-				affectsAll = false
-			}
+		case n.Kafka == nil: // A starting node does not say.
 		case n.Kafka.Failure == "":
 			affectsAll = false
 		case n.Kafka.Failure == failure:

@@ -11,7 +11,7 @@ import (
 // refusedKey begins the keys of the problems of findRefusals.
 const refusedKey = refusals.WarningKind + " "
 
-// findRefusals adds a problem for each reason for which nodes refuse most of their clients. Older nodes report none.
+// findRefusals adds a problem for each reason for which nodes refuse most of their clients.
 func (d *diagnosis) findRefusals() {
 	for {
 		i := slices.IndexFunc(d.symptoms, func(s symptom) bool { return s.is(refusals.WarningKind) })

@@ -13,11 +13,10 @@ import (
 
 // These kinds stand for the parts of a status that are not warnings.
 const (
-	notReady  port.ProblemKind = "not_ready"
-	notServed port.ProblemKind = "not_served" // An older node names no kind.
-	differs   port.ProblemKind = "differs"
-	noCopy    port.ProblemKind = "no_copy"
-	exposed   port.ProblemKind = "open"
+	notReady port.ProblemKind = "not_ready"
+	differs  port.ProblemKind = "differs"
+	noCopy   port.ProblemKind = "no_copy"
+	exposed  port.ProblemKind = "open"
 )
 
 // NoUser is the kind of the warning that a node accepts tokens that name no user.
@@ -58,12 +57,9 @@ func symptomsOf(nodes []port.NodeStatus) (all []symptom) {
 			add(notReady, "", string(n.Node), fmt.Sprintf("%s is not ready: %s", n.Node, strings.Join(n.NotReady, "; ")))
 		}
 		for _, t := range n.NotServed {
-			add(cmp.Or(t.Kind, notServed), t.Topic, t.Topic, t.Message)
+			add(t.Kind, t.Topic, t.Topic, t.Message)
 		}
 		for _, w := range n.Warnings {
-			if w.Topic == "" && w.Kind == "" {
-				w.Kind = port.ProblemOperation
-			}
 			all = append(all, symptom{w, n.Node})
 		}
 		for _, d := range n.Differs {
@@ -94,7 +90,7 @@ func (d *diagnosis) groupSymptoms() {
 		p := describe(cause)
 		p.Key, p.Cause = cause.problemKey(), cause.Message
 		d.add(p, cause.explains)
-		if cause.is(port.ProblemAbsent, port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted, port.ProblemUnread, notServed, notReady) {
+		if cause.is(port.ProblemAbsent, port.ProblemHidden, port.ProblemBroker, port.ProblemUnreadable, port.ProblemUncommitted, port.ProblemUnread, notReady) {
 			d.explainsUnread = true
 		}
 	}
@@ -161,8 +157,6 @@ func describe(s symptom) Problem {
 			Remedy: "Look in the voters' logs for a full disk, an unreachable peer, or a schema registry that does not answer."}
 	case port.ProblemUnread:
 		return Problem{Level: Degraded, Stage: Nodes, Title: "No node reads some partitions", Effect: noRecords}
-	case notServed:
-		return Problem{Level: Degraded, Stage: Ingest, Title: "Topic " + s.Topic + " is not served"}
 	case port.ProblemOperation:
 		return Problem{Level: Degraded, Stage: Ingest, Title: "Requests to Kafka keep failing: " + cmp.Or(s.Key, string(s.node)),
 			Remedy: "Run tidewire check --kafka, which names missing permissions and unreachable brokers."}

@@ -5,7 +5,7 @@
 // first, and there would be no way back.
 package kafkaid
 
-// placeholderID is what a new Redpanda answers until it has a cluster id. Release 0.6.0 stores and reports it as one.
+// placeholderID is what a new Redpanda answers until it has a cluster id. Release 0.6.0 has stored it as one.
 const placeholderID = "redpanda.initializing"
 
 // A Binding names the Kafka that a cluster belongs to. It is stored and sent as JSON, so no field may be renamed.
@@ -13,8 +13,7 @@ type Binding struct {
 	ID string `json:"id"` // ID is Kafka's cluster id. It is empty while the node has none.
 	// Failover is when an operator last moved the cluster to another Kafka, in Unix milliseconds, or 0.
 	Failover uint64 `json:"failover,omitempty"`
-	// SkipsSurplus is whether that operator gave the flag -skip-surplus. Release 0.6.0 drops the field, which only
-	// causes duplicates.
+	// SkipsSurplus is whether that operator gave the flag -skip-surplus.
 	SkipsSurplus bool `json:"skips_surplus,omitempty"`
 }
 
@@ -48,12 +47,6 @@ func Decide(own Report, voters Voters) Binding {
 	stored := map[string]int{}
 	votes := map[string]int{}
 	for _, r := range reports {
-		if r.Binding.ID == placeholderID {
-			r.Binding = Binding{}
-		}
-		if r.Reached == placeholderID {
-			r.Reached = ""
-		}
 		if r.Binding.isLaterThan(latest) {
 			latest = r.Binding
 		}

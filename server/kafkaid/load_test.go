@@ -22,15 +22,3 @@ func TestStoredPlaceholderIsNoBinding(t *testing.T) {
 		}
 	}
 }
-
-// During a rolling upgrade, the voters of 0.6.0 still report the placeholder.
-func TestReportedPlaceholderIsNoBinding(t *testing.T) {
-	const id = "redpanda.1"
-	bound := Binding{ID: placeholderID}
-	for old, want := range map[Report]string{{bound, id}: id, {bound, placeholderID}: "", {Reached: placeholderID}: ""} {
-		got := Decide(Report{Reached: id}, Voters{Count: 3, IsVoter: true, Reports: []Report{old, old}})
-		if got.ID != want {
-			t.Errorf("%+v: bound to %q, want %q", old, got.ID, want)
-		}
-	}
-}
