@@ -109,22 +109,18 @@ func withFormats(keys, values string) Option {
 	return func(c *bridge.Config) { c.Formats = func(string) *port.RecordFormat { return f } }
 }
 
-// Edges keep their rooms during an upgrade, but not where the voter may have given a record another key than they do.
-func TestKeyIndexForAnEdgeOfRevision1(t *testing.T) {
-	for _, c := range []struct {
-		format Option
-		want   port.Coverage
-	}{{func(*bridge.Config) {}, port.Sparse}, {withFormats("k", "v"), port.NotCovered}} {
+// Nodes of neighbouring releases compare this text. An edge of another revision may give a record another key.
+func TestKeyIndexComparesTheIdentityOfAnEdge(t *testing.T) {
+	for name, format := range map[string]Option{"": func(*bridge.Config) {}, "k=v": withFormats("k", "v")} {
 		synctest.Test(t, func(t *testing.T) {
 			k, r, tp := NewKafka(), NewRaft(), bridge.TopicPartition{Topic: "by-room"}
 			k.Write(Orders0, "m1", `{"room":"lobby"}`)
-			n := r.AddNode(t, k, "n1", c.format, WithMapping(t, "by-room=orders:${room}"), withKeyIndex(t))
+			n := r.AddNode(t, k, "n1", format, WithMapping(t, "by-room=orders:${room}"), withKeyIndex(t))
 			leadOrders(n)
 			l, m := ledgerOf(n, tp), n.Replica.Mapping("by-room")
 			epoch := fmt.Sprintf("{%v %v %d 0}", l.Topic(), l.Failover(), l.Head().Epoch)
-			name := map[port.Coverage]string{port.NotCovered: "k=v"}[c.want]
 			identity := fmt.Appendf(nil, `1 "by-room" 0 %s false false %q "orders" %v %v`, epoch, name, m.Fingerprint(), m.Revision())
-			for _, want := range []port.Coverage{c.want, port.Sparse} {
+			for _, want := range []port.Coverage{port.NotCovered, port.Sparse} {
 				found, err := n.LocalKeyOffsets(Context(t), port.OffsetQuery{TP: tp, Key: []byte("other"), To: 1, Identity: identity})
 				if err != nil || found.Coverage != want {
 					t.Errorf("%s: %+v, %v", identity, found, err)

@@ -20,7 +20,7 @@ var ErrNoCopies = errors.New("the node's cache cannot be copied")
 type CachedRun struct {
 	Settings uint64   // the node's Config.settings
 	Before   Position // the position that the first record follows
-	Arrived  int64    // when the cluster read the first record, in unix milliseconds; 0 if the node does not say
+	Arrived  int64    // when the cluster read the first record, in unix milliseconds
 	Records  []cache.Record
 	Kept     [][]byte // the content of each record, for partition.frame
 }

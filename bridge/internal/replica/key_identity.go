@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -47,13 +46,10 @@ func (p *Partition) seriesOf(id epochID) keyoffsets.Series {
 // identity returns the settings and the epoch that an edge must share with its voter. Nodes of different releases
 // compare it, so its format must not change.
 func (p *Partition) identity(id epochID) []byte {
+	revision := port.Revision1 // No revision changes a key that stays as Kafka has it.
 	if p.rekeys() {
-		return p.identityAt(port.CurrentRevision, id)
+		revision = port.CurrentRevision
 	}
-	return p.identityAt(port.Revision1, id) // No revision changes a key that stays as Kafka has it.
-}
-
-func (p *Partition) identityAt(revision port.Revision, id epochID) []byte {
 	d := p.decoder
 	b := fmt.Appendf(nil, "%d %q %d %v %t %t %q", revision, p.TP.Topic, p.TP.Partition, id, d.KeysWithSchema, d.ValuesWithSchema, d.Name)
 	if p.mappedView != nil {
@@ -63,13 +59,6 @@ func (p *Partition) identityAt(revision port.Revision, id epochID) []byte {
 		}
 	}
 	return b
-}
-
-// hasIdentity reports whether this node can answer for an identity. An edge of Revision1 misses only records that it
-// would show under a wrong key, unless a format converts the keys: it may be right to show 4E+1 as 40.
-func (p *Partition) hasIdentity(identity []byte, id epochID) bool {
-	return bytes.Equal(identity, p.identityAt(port.CurrentRevision, id)) ||
-		p.decoder.Format.Key == port.Unchanged && bytes.Equal(identity, p.identityAt(port.Revision1, id))
 }
 
 // mayReplayOtherKeys reports whether a replay may give other keys to records of the Raft log, as they are there and as

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -244,7 +245,7 @@ func (b *Replica) LocalKeyOffsets(ctx context.Context, q port.OffsetQuery) (foun
 	if !isRead || within.From >= within.To || lacksEnd {
 		return later, nil
 	}
-	if !p.hasIdentity(q.Identity, span.epochID) {
+	if !bytes.Equal(q.Identity, p.identity(span.epochID)) {
 		return port.KeyOffsets{To: q.To}, nil
 	}
 	series := p.seriesOf(span.epochID)
