@@ -57,8 +57,6 @@ type State struct {
 	// Settings is a hash of the settings that decide how the records look, such as their mapping.
 	// Zero: the encoder's GoString shows them all.
 	Settings uint64
-	// SameSettings: they have not changed since the node ran 172e47ef, whose ETags left them out.
-	SameSettings bool
 
 	tp TopicPartition
 	// topic is the topic's incarnation, as another topic may have other records at the same

@@ -32,8 +32,7 @@ func releasedETag(t *testing.T, topic string, id [16]byte, body string) string {
 	return `W/"` + hex.EncodeToString(h.Sum(nil)) + `"`
 }
 
-// A setting alone changes the body of a state, and no ETag from before matches then. Until then those of
-// 172e47ef do.
+// A setting alone changes the body of a state, and no ETag from before matches then.
 func TestETagsAndSettings(t *testing.T) {
 	t.Parallel()
 	mapping := func(text string) []*bridge.Mapping {
@@ -78,11 +77,9 @@ func TestETagsAndSettings(t *testing.T) {
 				}
 				c.start(0)
 				c.waitReady()
-				for _, has := range []string{tag, released} {
-					status, now, body := get(has)
-					if changed && (status != http.StatusOK || body == before || now == has) || !changed && (status != http.StatusNotModified || now != has) {
-						t.Errorf("%s changed %v: %d and %s for %s: %s", name, changed, status, now, has, body)
-					}
+				status, now, body := get(tag)
+				if changed && (status != http.StatusOK || body == before || now == tag) || !changed && (status != http.StatusNotModified || now != tag) {
+					t.Errorf("%s changed %v: %d and %s for %s: %s", name, changed, status, now, tag, body)
 				}
 			}
 		})

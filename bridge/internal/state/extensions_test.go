@@ -175,9 +175,7 @@ func TestExtensionsInAnUpgradeAndARollback(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if settings[name] = list.Settings; list.SameSettings {
-					t.Errorf("%s: the former ETag is accepted", name)
-				}
+				settings[name] = list.Settings
 				return n
 			}
 			s.k.Write(Orders0, "1", Written(id, ""))

@@ -17,10 +17,9 @@ import (
 // only one of them.
 type querySnapshot struct {
 	// These fields are set once.
-	generation    *generation
-	index         *index
-	keys          *keyindex.View
-	neverResynced bool // neverResynced means that the index's resync point has never been opened.
+	generation *generation
+	index      *index
+	keys       *keyindex.View
 }
 
 // A stateList is the result of a query in one partition: the records of a querySnapshot that the reader does not have

@@ -193,10 +193,9 @@ func (s *Service) snapshotForQuery(ctx context.Context, p *partition, q port.Sta
 		return nil, port.ErrStateForgotten
 	}
 	return &querySnapshot{
-		generation:    g,
-		index:         x,
-		keys:          selectKeys(x.keys),
-		neverResynced: x.resync.wasNeverOpened(),
+		generation: g,
+		index:      x,
+		keys:       selectKeys(x.keys),
 	}, nil
 }
 
@@ -258,13 +257,12 @@ func (s *stateList) asState(tp port.TopicPartition) *port.State {
 	d := s.generation.decoder
 	if d.Name != "" || s.index.mapping != nil || d.KeysWithSchema || d.ChecksAuthors {
 		state.Settings = s.index.settingsHashFor(s.generation.hasRevisedRecords())
-		state.SameSettings = s.neverResynced && d.Name == "" && !d.ChecksAuthors
 	}
 	if s.generation.hasExtensions.Load() {
-		state.Settings, state.SameSettings = state.Settings+extensionsMark, false
+		state.Settings += extensionsMark
 	}
 	if r := s.generation.revision.Load(); r > 0 {
-		state.Settings, state.SameSettings = state.Settings+revisionMark(r), false
+		state.Settings += revisionMark(r)
 	}
 	return state
 }

@@ -65,8 +65,6 @@ func (p *resyncPoint) close(heads []port.Position) {
 	p.Heads = heads
 }
 
-func (p *resyncPoint) wasNeverOpened() bool { return !p.IsOpen && p.Heads == nil }
-
 // covers reports whether a client that resumes from these positions must resync.
 func (p *resyncPoint) covers(held map[int32]port.Position) bool {
 	if p.IsOpen || p.Heads == nil {

@@ -48,7 +48,7 @@ func (svc *Service) Current(ctx context.Context, subject *protocol.Subject, matc
 	}
 	r := &currentReader{ListReader: svc.newListReader(rights.UserIn(ctx), priorityOf(snapshot.Keys)), topic: subject.Topic, filter: match}
 	var err error
-	if snapshot.Tag, snapshot.FormerTag, err = r.etags(ctx, lists); err != nil {
+	if snapshot.Tag, err = r.etag(ctx, lists); err != nil {
 		return nil, stateError(err)
 	}
 	snapshot.Read = func(ctx context.Context, emit func([]byte) error) error {
@@ -75,35 +75,22 @@ type currentReader struct {
 	frames []byte         // frames has the encoded records that have not been emitted yet.
 }
 
-// etags computes the ETag of the snapshot. former is the ETag that older releases computed, without the
-// settings; it is empty if the settings have changed since.
-func (r *currentReader) etags(ctx context.Context, lists []*bridge.State) (tag, former string, _ error) {
+// etag hashes everything that determines the response, so that the records need not be read: their positions,
+// the encoder, the filter, the settings, and the schemas that are unavailable.
+func (r *currentReader) etag(ctx context.Context, lists []*bridge.State) (string, error) {
 	undecoded := lists[0].List.Undecoded(ctx)
 	// The ETag of a short list costs no more than its query, which the request's admission has paid for.
 	if !r.isShort() {
 		end, err := r.svc.etags.Acquire(ctx, r.who, nil)
 		if err != nil {
-			return "", "", err
+			return "", err
 		}
 		defer end()
 		if err := r.acquire(ctx); err != nil {
-			return "", "", err
+			return "", err
 		}
 		defer r.Release()
 	}
-	tag = r.etag(lists, lists[0].Settings, undecoded)
-	switch {
-	case !lists[0].SameSettings:
-		return tag, "", nil
-	case lists[0].Settings == 0:
-		return tag, tag, nil
-	}
-	return tag, r.etag(lists, 0, undecoded), nil
-}
-
-// etag hashes everything that determines the response, so that the records need not be read: their positions,
-// the encoder, the filter, the settings, and the schemas that are unavailable.
-func (r *currentReader) etag(lists []*bridge.State, settings uint64, undecoded []bridge.SchemaID) string {
 	tag := fnv.New128a()
 	_, _ = tag.Write([]byte(r.svc.Encoder.GoString()))
 	if r.filter != nil {
@@ -115,13 +102,13 @@ func (r *currentReader) etag(lists []*bridge.State, settings uint64, undecoded [
 		}
 		list.Sum(tag)
 	}
-	if settings != 0 {
+	if settings := lists[0].Settings; settings != 0 {
 		_, _ = tag.Write(binary.BigEndian.AppendUint64(nil, settings))
 	}
 	for _, id := range undecoded {
 		_, _ = tag.Write(id[:])
 	}
-	return hex.EncodeToString(tag.Sum(nil))
+	return hex.EncodeToString(tag.Sum(nil)), nil
 }
 
 // errReplaced aborts a response when compaction has removed a listed record. Sending the key's newer record

@@ -169,7 +169,7 @@ func TestConcurrentETagsOfLongListsAreLimited(t *testing.T) {
 				list := listOf(1, 0)
 				list.List = slowList{list.List, &now, &most}
 				r := &currentReader{ListReader: svc.newListReader(rights.User{}, priorityOf(maxShortList+1))}
-				if _, _, err := r.etags(t.Context(), []*bridge.State{list}); err != nil {
+				if _, err := r.etag(t.Context(), []*bridge.State{list}); err != nil {
 					t.Error(err)
 				}
 			})
