@@ -19,7 +19,8 @@ func checkProtectingNames(p *problems) {
 	for _, v := range unknownVariables() {
 		var meant []string
 		candidates := slices.DeleteFunc(variableFields(), func(f field) bool {
-			return slices.Contains(newerVariables, f.Name) && !spellsOut(v.name, f.Name)
+			// TIDEWIRE_SCHEMA_FIELDS is closest to this variable, but whoever writes it wants to hide fields.
+			return f.Name == prefix+"SCHEMA_FILES" && strings.Contains(strings.ToUpper(v.name), "FIELD")
 		})
 		for _, f := range closestVariables(v.name, candidates) {
 			protects := f.protects == "true" || strings.EqualFold(f.protects, os.Getenv(v.name))
@@ -32,12 +33,6 @@ func checkProtectingNames(p *problems) {
 		}
 	}
 }
-
-// newerVariables were added after 0.8.0. They count in checkProtectingNames only for a name that spells them out.
-// Otherwise an upgrade would refuse a backend's own TIDEWIRE_USER_CLAIM, and no longer take TIDEWIRE_SCHEMA_FIELDS for
-// TIDEWIRE_FIELDS.
-var newerVariables = []string{prefix + "AUTH_JWT_USER_CLAIM", prefix + "AUTH_JWT_SECRET_ENCODING", prefix + "SCHEMA_FILES", prefix + "KEY_INDEX_BYTES",
-	prefix + "LOCAL_CONTAINER"}
 
 // tokenKeys are the variables with keys for tokens. One of them protects the node, and each further one only admits more
 // tokens. So a backend may keep its own key, such as TIDEWIRE_JWT_SECRET, in the same environment.

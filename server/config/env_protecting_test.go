@@ -75,6 +75,7 @@ func TestMisspeltProtectionPreventsTheStart(t *testing.T) {
 		"JWT_KEY_FILE": "AUTH_JWT_KEY_FILE", "AUTH_JWT_PUBLIC_KEY_FILE": "AUTH_JWT_KEY_FILE", "TLS_SERVER_CERT": "TLS_CERT", "TLS_CERT_PEM": "TLS_CERT",
 		"ADMIN_CERT":      "ADMIN_TLS_CERT",
 		"ADMIN_CLIENT_CA": "ADMIN_TLS_CLIENT_CA", "ALLOWED_ORIGIN": "ALLOWED_ORIGINS", "CLUSTER_TLS": "CLUSTER_TLS_CA",
+		"SCHEMA_FIELDS": "FIELDS", "USER_CLAIM": "AUTH_JWT_USER_CLAIM", "AUTH_JWT_USER_ID_CLAIM": "AUTH_JWT_USER_CLAIM",
 	} {
 		wantRenaming(t, prefix+name, prefix+meant)
 	}
@@ -103,22 +104,6 @@ func TestNamesOfAppsAreOnlyLogged(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Release 0.8.0 starts with the first three names, and refuses the last two.
-func TestNewerVariablesKeepTheVerdictOnOtherNames(t *testing.T) {
-	setEnv(t, map[string]string{
-		"TIDEWIRE_AUTH": "jwt", "TIDEWIRE_AUTH_JWT_SECRET": strings.Repeat("s", 32),
-		"TIDEWIRE_USER_CLAIM": "uid", "TIDEWIRE_JWT_USER_CLAIM": "uid", "TIDEWIRE_AUTH_USER_CLAIM": "uid",
-	})
-	if _, err := FromEnv(); err != nil || Misspelt() != nil {
-		t.Errorf("the start says %v, and the check %v", err, Misspelt())
-	}
-	if logged := fmt.Sprint(Unknown()); strings.Count(logged, "did you mean TIDEWIRE_AUTH_JWT_USER_CLAIM") != 3 {
-		t.Errorf("the log has %s", logged)
-	}
-	wantRenaming(t, "TIDEWIRE_SCHEMA_FIELDS", "TIDEWIRE_FIELDS")
-	wantRenaming(t, "TIDEWIRE_AUTH_JWT_USER_ID_CLAIM", "TIDEWIRE_AUTH_JWT_USER_CLAIM")
 }
 
 func TestKeyOfABackendBesideThatOfTheNode(t *testing.T) {

@@ -77,17 +77,6 @@ func wordsWithout(ignored []string, name string) (words []string) {
 	return words
 }
 
-// spellsOut reports whether a name has every word of a known one, each with at most one typing error.
-func spellsOut(name, known string) bool {
-	given, _ := afterPrefix(strings.ToUpper(name))
-	for word := range strings.SplitSeq(strings.TrimPrefix(known, prefix), "_") {
-		if !strings.Contains(given, word) && !slices.ContainsFunc(wordsWithout(nil, given), func(w string) bool { return typo.Single(w, word) }) {
-			return false
-		}
-	}
-	return true
-}
-
 // nameDistance compares two names without their prefix. The distance only serves to rank the similar ones.
 func nameDistance(given, known string) (distance int, isSimilar bool) {
 	// Two changed letters make another word of a short name, such as PATH of AUTH.
