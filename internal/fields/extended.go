@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+	"uuid"
 
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
@@ -113,7 +114,7 @@ func plainBinary(data, subtype []byte) []byte {
 	case err != nil || data[0] != '"':
 		return nil
 	case len(b) == 16 && (string(subtype) == `"04"` || string(subtype) == `"4"`):
-		return fmt.Appendf(nil, `"%x-%x-%x-%x-%x"`, b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+		return fmt.Appendf(nil, `"%s"`, uuid.UUID(b))
 	}
 	return fmt.Appendf(nil, `"%x"`, b)
 }

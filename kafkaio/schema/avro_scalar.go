@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"math"
 	"math/big"
@@ -14,6 +13,7 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+	"uuid"
 
 	"github.com/tidewire/tidewire/internal/jsontext"
 )
@@ -74,7 +74,7 @@ func (w *avroWriter) scalar(dst []byte, t *avroType, json []byte) ([]byte, error
 		if !isText {
 			return dst, want("text", json)
 		}
-		if _, ok := uuid(text); !ok && kind == avroTextUUID {
+		if _, ok := parseUUID(text); !ok && kind == avroTextUUID {
 			return dst, want("a UUID", json)
 		}
 		return append(binary.AppendVarint(dst, int64(len(text))), text...), nil
@@ -100,11 +100,11 @@ func (w *avroWriter) scalar(dst []byte, t *avroType, json []byte) ([]byte, error
 		}
 		return append(dst, b...), nil
 	case avroUUID:
-		b, ok := uuid(text)
+		id, ok := parseUUID(text)
 		if !ok {
 			return dst, want("a UUID", json)
 		}
-		return append(dst, b...), nil
+		return append(dst, id[:]...), nil
 	}
 	n, ok := numberOf(kind, text, json)
 	code := isText && t.base == kind && strconv.FormatInt(n, 10) != text // such as "007"
@@ -114,14 +114,13 @@ func (w *avroWriter) scalar(dst []byte, t *avroType, json []byte) ([]byte, error
 	return binary.AppendVarint(dst, n), nil
 }
 
-// uuid parses a UUID in the usual form with hyphens.
-func uuid(text string) ([]byte, bool) {
-	hasLayout := len(text) == 36 && text[8] == '-' && text[13] == '-' && text[18] == '-' && text[23] == '-'
-	if !hasLayout {
-		return nil, false
+// parseUUID parses a UUID in the usual form with hyphens. The library's other forms have other lengths.
+func parseUUID(text string) (uuid.UUID, bool) {
+	if len(text) != 36 {
+		return uuid.Nil(), false
 	}
-	b, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
-	return b, err == nil && len(b) == 16
+	id, err := uuid.Parse(text)
+	return id, err == nil
 }
 
 // fromBase64 accepts only the form that encoding would produce. The library alone would ignore line

@@ -1,13 +1,13 @@
 package schema
 
 import (
-	"encoding/hex"
 	"fmt"
 	"math"
 	"math/big"
 	"strconv"
 	"strings"
 	"time"
+	"uuid"
 )
 
 // These functions write Avro's types as JSON. Each type has one form for all its values, so an app
@@ -138,12 +138,6 @@ func appendDecimal(dst, unscaled []byte, scale int) []byte {
 
 // appendUUID appends 16 bytes in the usual form of a UUID.
 func appendUUID(dst, b []byte) []byte {
-	dst = append(dst, '"')
-	for i, part := range [][]byte{b[:4], b[4:6], b[6:8], b[8:10], b[10:]} {
-		if i > 0 {
-			dst = append(dst, '-')
-		}
-		dst = hex.AppendEncode(dst, part)
-	}
+	dst, _ = uuid.UUID(b).AppendText(append(dst, '"')) // AppendText never fails.
 	return append(dst, '"')
 }
