@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"mime"
@@ -71,9 +70,7 @@ func (m *Mover) handler(change func(ctx context.Context, c KafkaChange, out chan
 			return
 		}
 		var c KafkaChange
-		body := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxMembersChange))
-		body.DisallowUnknownFields()
-		switch err := body.Decode(&c); {
+		switch err := readStrict(w, r, maxMembersChange, &c); {
 		case err != nil:
 			http.Error(w, "want a JSON object: "+err.Error(), http.StatusBadRequest)
 			return

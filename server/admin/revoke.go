@@ -1,10 +1,8 @@
 package admin
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
 	"time"
@@ -96,15 +94,7 @@ func (a *API) revoke(w http.ResponseWriter, r *http.Request, warner *revokeWarne
 		return
 	}
 	var req RevokeRequest
-	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, MaxRevokeBody))
-	dec.UseNumber()
-	dec.DisallowUnknownFields()
-	err := dec.Decode(&req)
-	if err == nil {
-		if _, more := dec.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("more text follows it")
-		}
-	}
+	err := readStrict(w, r, MaxRevokeBody, &req)
 	var long *http.MaxBytesError
 	switch {
 	case errors.As(err, &long):

@@ -83,8 +83,9 @@ func TestRevokeRequests(t *testing.T) {
 		"nobody":                  {`{}`, nil, 400, "want either"},
 		"both":                    {`{"subject":"a","token_id":"b"}`, nil, 400, "want either"},
 		"a fraction":              {`{"subject":42.0}`, nil, 400, "a string or an integer"},
-		"a misspelt member":       {`{"subject":"a","expire":1}`, nil, 400, "unknown field"},
-		"two objects":             {`{"subject":"a"}{"subject":"b"}`, nil, 400, "more text follows"},
+		"a misspelt member":       {`{"subject":"a","expire":1}`, nil, 400, `unknown object member name "expire"`},
+		"a repeated member":       {`{"subject":"a","subject":"b"}`, nil, 400, "duplicate"},
+		"two objects":             {`{"subject":"a"}{"subject":"b"}`, nil, 400, "after top-level value"},
 		"a subject that is long":  {`{"subject":"` + strings.Repeat("x", 257) + `"}`, nil, 400, "257 bytes"},
 		"a reason that is long":   {`{"subject":"a","reason":"` + strings.Repeat("x", 129) + `"}`, nil, 400, "129 bytes"},
 		"expired already":         {`{"subject":"a","expires":1700000000000}`, nil, 400, "expires=1700000000000 is in the past"},
@@ -95,6 +96,7 @@ func TestRevokeRequests(t *testing.T) {
 		"another site's name":     {`{"subject":"a"}`, []string{"Host", "evil.example"}, 403, "unknown host name"},
 		"the console":             {`{"subject":"from the console"}`, []string{"Origin", own}, 200, `"committed": true`},
 		"by subject":              {`{"subject":"al\nice","reason":"left"}`, nil, 200, `"subject": "al\nice"`},
+		"a long integer":          {`{"Subject":9007199254740993}`, nil, 200, `"subject": "9007199254740993"`},
 		"by id, for a while":      {fmt.Sprintf(`{"token_id":"t1","expires":%d}`, time.Now().Add(time.Hour).UnixMilli()), nil, 200, `"token_id": "t1"`},
 		"with a charset, as some": {`{"token_id":"t2"}`, []string{"Content-Type", "application/json; charset=utf-8"}, 200, `"committed": true`},
 	} {
@@ -112,11 +114,11 @@ func TestRevokeRequests(t *testing.T) {
 	if code, _ := a.ask("/admin/revoke"); code != http.StatusMethodNotAllowed {
 		t.Errorf("GET /admin/revoke: %d", code)
 	}
-	if got, want := a.revocations(t), []string{"al\nice|", "from the console|", "|t1", "|t2"}; !slices.Equal(got, want) {
+	if got, want := a.revocations(t), []string{"9007199254740993|", "al\nice|", "from the console|", "|t1", "|t2"}; !slices.Equal(got, want) {
 		t.Errorf("revocations %q, want %q", got, want)
 	}
-	if _, body := a.ask("/metrics"); !strings.Contains(body, "\ntidewire_revocations 4\n") {
-		t.Error("tidewire_revocations is not 4")
+	if _, body := a.ask("/metrics"); !strings.Contains(body, "\ntidewire_revocations 5\n") {
+		t.Error("tidewire_revocations is not 5")
 	}
 }
 
