@@ -5,10 +5,9 @@ import (
 	"math/bits"
 )
 
-// Every value from Kafka and every op of a client is checked for valid JSON. encoding/json needs a
-// function call for each byte. It took 41% of a node's time when records needed no other work, and
-// most of the time for a megabyte from a client. Valid gives the same result (a fuzz test compares
-// the two), but handles eight bytes of a string at a time.
+// Every value from Kafka and every op of a client is checked for valid JSON. The standard library of Go 1.27 takes 1.2
+// to 2.7 times as long for that, and twice as long to quote a string, so this package does both itself. Valid gives the
+// same result (a fuzz test compares the two), but handles eight bytes of a string at a time.
 
 const (
 	// maxNesting is how deeply values may be nested, as in encoding/json.
