@@ -79,10 +79,10 @@ func (b *blockBuilder) finish(to []byte) []byte {
 
 // runsOf checks a block, and returns its runs.
 func runsOf(block []byte, first fileEntry) ([]byte, error) {
-	r := reader{rest: block}
+	r := readerOf(block)
 	sum := order.Uint32(r.bytes(4))
 	runs := r.bytes(int(order.Uint16(r.bytes(2))))
-	if r.hasFailed || len(runs) == 0 || sum != blockChecksum(first, runs) {
+	if r.Failed() || len(runs) == 0 || sum != blockChecksum(first, runs) {
 		return nil, errDamaged
 	}
 	return runs, nil
@@ -90,19 +90,21 @@ func runsOf(block []byte, first fileEntry) ([]byte, error) {
 
 // visitRuns calls visit for each entry with one of the hashes, in their order.
 func visitRuns(runs []byte, first fileEntry, hashes hashRange, visit func(fileEntry)) error {
-	r, hash := reader{rest: runs}, first.hash
-	for len(r.rest) > 0 {
-		if hash += r.number(); hash > hashes.high {
+	r, hash := readerOf(runs), first.hash
+	for r.Len() > 0 {
+		if hash += r.Uvarint(); hash > hashes.high {
 			break
 		}
-		ordinals := reader{rest: r.items(1)}
-		for e := (fileEntry{hash: hash}); hash >= hashes.low && len(ordinals.rest) > 0; {
-			e.ordinal += ordinals.number()
+		ordinals := readerOf(r.items(1))
+		for e := (fileEntry{hash: hash}); hash >= hashes.low && ordinals.Len() > 0; {
+			e.ordinal += ordinals.Uvarint()
 			visit(e)
 		}
-		r.hasFailed = r.hasFailed || ordinals.hasFailed
+		if ordinals.Failed() {
+			return errDamaged
+		}
 	}
-	if r.hasFailed {
+	if r.Failed() {
 		return errDamaged
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/binread"
 )
 
 // entryBytes is the size of an entry in the journal: eight bytes of hash, and six of offset.
@@ -48,55 +49,32 @@ func appendRange(b []byte, r Range) []byte {
 	return appendNumbers(b, int64(r.From), int64(r.To-r.From))
 }
 
-// A reader takes values from bytes. After the first that is missing it returns zeros, and hasFailed is set.
-type reader struct {
-	rest      []byte
-	hasFailed bool
-}
+// A reader takes values from bytes. After the first that is missing it returns zeros.
+type reader struct{ binread.Slice }
 
-func (r *reader) number() uint64 {
-	n, size := binary.Uvarint(r.rest)
-	if size <= 0 {
-		r.rest, r.hasFailed = nil, true
-		return 0
-	}
-	r.rest = r.rest[size:]
-	return n
-}
+func readerOf(b []byte) reader { return reader{binread.Of(b)} }
 
-// count reads the number of the items that follow, each of which has at least so many bytes.
-func (r *reader) count(size int) int {
-	count := r.number()
-	if count > uint64(len(r.rest)/size) {
-		r.rest, r.hasFailed = nil, true
-		return 0
-	}
-	return int(count)
-}
-
+// bytes reads a field of a fixed size. It returns that many zeros after a failure, so callers need not check first.
 func (r *reader) bytes(size int) []byte {
-	if size > len(r.rest) {
-		r.rest, r.hasFailed = nil, true
-		return make([]byte, size)
+	if b := r.Next(uint64(size)); b != nil {
+		return b
 	}
-	b := r.rest[:size]
-	r.rest = r.rest[size:]
-	return b
+	return make([]byte, size)
 }
 
 // items reads a count, and returns the bytes of so many items of a size.
-func (r *reader) items(size int) []byte { return r.bytes(r.count(size) * size) }
+func (r *reader) items(size int) []byte { return r.Next(uint64(r.Count(size) * size)) }
 
 func (r *reader) keyspace() keyspace {
 	return keyspace{Topic{string(r.items(1)), string(r.items(1))}, [16]byte(r.bytes(16))}
 }
 
-func (r *reader) seriesID() seriesID { return seriesID{int32(r.number()), order.Uint64(r.bytes(8))} }
+func (r *reader) seriesID() seriesID { return seriesID{int32(r.Uvarint()), order.Uint64(r.bytes(8))} }
 
 func (r *reader) offsets() Range {
-	from, length := r.number(), r.number()
+	from, length := r.Uvarint(), r.Uvarint()
 	if from >= offsetLimit || length == 0 || length >= offsetLimit {
-		r.rest, r.hasFailed = nil, true
+		r.Fail()
 	}
 	return Range{port.Offset(from), port.Offset(from + length)}
 }

@@ -83,25 +83,26 @@ func readFooter(f io.ReaderAt, size int64) (foot footer, err error) {
 	if start < 0 {
 		return foot, errDamaged
 	}
-	r := reader{rest: make([]byte, size-trailerBytes-start)}
-	if err := readAt(f, r.rest, start); err != nil {
+	encoded := make([]byte, size-trailerBytes-start)
+	if err := readAt(f, encoded, start); err != nil {
 		return foot, err
 	}
-	if checksum(r.rest) != order.Uint32(trailer[4:]) || r.number() != fileFormat {
+	r := readerOf(encoded)
+	if checksum(encoded) != order.Uint32(trailer[4:]) || r.Uvarint() != fileFormat {
 		return foot, errDamaged
 	}
-	foot = footer{keyspace: r.keyspace(), oldest: int64(r.number()), time: int64(r.number()), blocksEnd: start}
-	for range r.count(1) {
-		foot.replaced = append(foot.replaced, int64(r.number()))
+	foot = footer{keyspace: r.keyspace(), oldest: int64(r.Uvarint()), time: int64(r.Uvarint()), blocksEnd: start}
+	for range r.Count(1) {
+		foot.replaced = append(foot.replaced, int64(r.Uvarint()))
 	}
-	for range r.count(1) {
+	for range r.Count(1) {
 		foot.spans = append(foot.spans, span{r.seriesID(), r.offsets()})
 	}
-	foot.blocks = make([]fileEntry, r.count(16))
+	foot.blocks = make([]fileEntry, r.Count(16))
 	for i := range foot.blocks {
 		foot.blocks[i] = fileEntry{order.Uint64(r.bytes(8)), order.Uint64(r.bytes(8))}
 	}
-	if r.hasFailed || int64(len(foot.blocks)) != (start+blockBytes-1)/blockBytes {
+	if r.Failed() || int64(len(foot.blocks)) != (start+blockBytes-1)/blockBytes {
 		return footer{}, errDamaged
 	}
 	foot.spans = joinSpans(foot.spans)

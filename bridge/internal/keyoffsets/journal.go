@@ -73,19 +73,19 @@ func parseJournal(b []byte) *memtable {
 	m := newMemtable()
 	for len(b) >= chunkHead && int64(order.Uint32(b)) <= int64(len(b)-chunkHead) {
 		chunk := b[chunkHead:][:order.Uint32(b)]
-		r := reader{rest: chunk}
-		if checksum(chunk) != order.Uint32(b[4:]) || r.number() != journalFormat {
+		r := readerOf(chunk)
+		if checksum(chunk) != order.Uint32(b[4:]) || r.Uvarint() != journalFormat {
 			break
 		}
-		p := part{partKey: partKey{Series{r.keyspace(), r.seriesID()}, r.number() == 1}}
-		p.oldest, p.newest = int64(r.number()), int64(r.number())
-		for range r.count(1) {
+		p := part{partKey: partKey{Series{r.keyspace(), r.seriesID()}, r.Uvarint() == 1}}
+		p.oldest, p.newest = int64(r.Uvarint()), int64(r.Uvarint())
+		for range r.Count(1) {
 			p.ranges = append(p.ranges, r.offsets())
 		}
 		for entry := range slices.Chunk(r.items(entryBytes), entryBytes) {
 			p.entries = append(p.entries, entryAt(entry))
 		}
-		if r.hasFailed || len(p.ranges) == 0 {
+		if r.Failed() || len(p.ranges) == 0 {
 			break
 		}
 		m.add(p)

@@ -6,108 +6,49 @@ import (
 	"fmt"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/binread"
 )
 
 // errShort is the error of every decoder here for input that ends too early or has an impossible
 // length.
 var errShort = errors.New("truncated or malformed")
 
-// A reader decodes a byte slice. After the first failure it returns zero values and keeps err. The
-// slices that it returns share the input's memory. It never allocates by a length in the input that
-// it has not checked.
-type reader struct {
-	b   []byte
-	err error
-}
+// A reader decodes a byte slice. After the first failure it returns zero values. The slices that it returns share the
+// input's memory. It never allocates by a length in the input that it has not checked.
+type reader struct{ binread.Slice }
 
-func (r *reader) fail() {
-	if r.err == nil {
-		r.err = errShort
-	}
-	r.b = nil
-}
-
-func (r *reader) uvarint() uint64 {
-	v, n := binary.Uvarint(r.b)
-	if n <= 0 {
-		r.fail()
-		return 0
-	}
-	r.b = r.b[n:]
-	return v
-}
-
-func (r *reader) varint() int64 {
-	v, n := binary.Varint(r.b)
-	if n <= 0 {
-		r.fail()
-		return 0
-	}
-	r.b = r.b[n:]
-	return v
-}
-
-func (r *reader) byte() byte {
-	if len(r.b) == 0 {
-		r.fail()
-		return 0
-	}
-	v := r.b[0]
-	r.b = r.b[1:]
-	return v
-}
-
-func (r *reader) raw(n uint64) []byte {
-	if n > uint64(len(r.b)) {
-		r.fail()
-		return nil
-	}
-	v := r.b[:n:n]
-	r.b = r.b[n:]
-	return v
-}
+func newReader(b []byte) *reader { return &reader{binread.Of(b)} }
 
 // bytes reads what appendBytes wrote: nil stays nil, empty stays empty.
 func (r *reader) bytes() []byte {
-	n := r.uvarint()
+	n := r.Uvarint()
 	if n == 0 {
 		return nil
 	}
-	return r.raw(n - 1)
+	return r.Next(n - 1)
 }
 
-func (r *reader) string() string { return string(r.raw(r.uvarint())) }
-
-// count reads the number of items that follow, of at least size bytes each, and checks it against
-// the rest of the input.
-func (r *reader) count(size int) int {
-	n := r.uvarint()
-	if n > uint64(len(r.b)/size) {
-		r.fail()
-		return 0
-	}
-	return int(n)
-}
+func (r *reader) string() string { return string(r.Next(r.Uvarint())) }
 
 func (r *reader) tp() port.TopicPartition {
 	t := r.string()
-	p := r.uvarint()
+	p := r.Uvarint()
 	if p > 1<<31-1 {
-		r.fail()
+		r.Fail()
 	}
 	return port.TopicPartition{Topic: t, Partition: int32(p)}
 }
 
 func (r *reader) topicID() (id port.TopicID) {
-	copy(id[:], r.raw(uint64(len(id))))
+	copy(id[:], r.Next(uint64(len(id))))
 	return id
 }
 
 // int32 reads a non-negative number that fits.
 func (r *reader) int32() int32 {
-	v := r.uvarint()
+	v := r.Uvarint()
 	if v > 1<<31-1 {
-		r.fail()
+		r.Fail()
 		return 0
 	}
 	return int32(v)
@@ -115,9 +56,9 @@ func (r *reader) int32() int32 {
 
 // offset reads a non-negative offset.
 func (r *reader) offset() port.Offset {
-	v := r.varint()
+	v := r.Varint()
 	if v < 0 {
-		r.fail()
+		r.Fail()
 		return 0
 	}
 	return port.Offset(v)
@@ -128,17 +69,17 @@ func (r *reader) offset() port.Offset {
 const maxEpoch = 1 << 53
 
 func (r *reader) epoch() port.Epoch {
-	e := port.Epoch(r.uvarint())
+	e := port.Epoch(r.Uvarint())
 	if e == 0 || e > maxEpoch {
-		r.fail()
+		r.Fail()
 	}
 	return e
 }
 
 func (r *reader) epochs() EpochList {
-	n := r.count(3)
+	n := r.Count(3)
 	if n > MaxEpochs {
-		r.fail()
+		r.Fail()
 		return nil
 	}
 	var l EpochList
@@ -146,13 +87,13 @@ func (r *reader) epochs() EpochList {
 		e := EpochRange{Epoch: r.epoch(), First: r.offset()}
 		size := r.offset()
 		if e.First > 1<<61 || size > 1<<61 { // so that End stays an offset
-			r.fail()
+			r.Fail()
 		}
 		e.End = e.First + size
 		if len(l) > 0 && e.Epoch <= l.Last().Epoch {
-			r.fail()
+			r.Fail()
 		}
-		if r.err != nil {
+		if r.Failed() {
 			return nil
 		}
 		l = append(l, e)
@@ -162,27 +103,27 @@ func (r *reader) epochs() EpochList {
 
 // leader reads a leader epoch, or NoLeaderEpoch.
 func (r *reader) leader() port.LeaderEpoch {
-	v := r.varint()
+	v := r.Varint()
 	if v < int64(port.NoLeaderEpoch) || v > 1<<31-1 {
-		r.fail()
+		r.Fail()
 		return port.NoLeaderEpoch
 	}
 	return port.LeaderEpoch(v)
 }
 
 func (r *reader) leaders() LeaderList {
-	n := r.count(2)
+	n := r.Count(2)
 	if n > maxLeaders {
-		r.fail()
+		r.Fail()
 		return nil
 	}
 	var l LeaderList
 	for range n {
 		s := LeaderStart{Leader: port.LeaderEpoch(r.int32()), First: r.offset()}
 		if len(l) > 0 && (s.Leader <= l.Last() || s.First <= l[len(l)-1].First) {
-			r.fail()
+			r.Fail()
 		}
-		if r.err != nil {
+		if r.Failed() {
 			return nil
 		}
 		l = append(l, s)
@@ -192,20 +133,17 @@ func (r *reader) leaders() LeaderList {
 
 // bool reads a byte that is 0 or 1.
 func (r *reader) bool() bool {
-	v := r.byte()
+	v := r.Byte()
 	if v > 1 {
-		r.fail()
+		r.Fail()
 	}
 	return v == 1
 }
 
 // done returns the reader's error, or one if some input was not read.
 func (r *reader) done(what string) error {
-	if r.err == nil && len(r.b) > 0 {
-		r.err = errShort
-	}
-	if r.err != nil {
-		return fmt.Errorf("%s: %w", what, r.err)
+	if r.Failed() || r.Len() > 0 {
+		return fmt.Errorf("%s: %w", what, errShort)
 	}
 	return nil
 }

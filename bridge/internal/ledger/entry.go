@@ -138,16 +138,16 @@ func (o *RestoreMidsOp) AppendTo(b []byte) []byte {
 // DecodeEntry returns the operations of an entry, or an error if any of them is malformed: an entry
 // is applied completely or not at all.
 func DecodeEntry(b []byte) ([]Op, error) {
-	r := &reader{b: b}
-	if f := r.byte(); r.err == nil && f != entryFormat {
+	r := newReader(b)
+	if f := r.Byte(); !r.Failed() && f != entryFormat {
 		return nil, fmt.Errorf("entry of format %d: this build reads format %d", f, entryFormat)
 	}
 	var ops []Op
-	for r.err == nil && len(r.b) > 0 {
-		kind, number := r.byte(), port.Epoch(0)
+	for r.Len() > 0 {
+		kind, number := r.Byte(), port.Epoch(0)
 		if kind == kindNumber {
-			if number, kind = r.epoch(), r.byte(); kind != kindStart && kind != kindBatch && kind != kindReset {
-				r.fail()
+			if number, kind = r.epoch(), r.Byte(); kind != kindStart && kind != kindBatch && kind != kindReset {
+				r.Fail()
 			}
 		}
 		switch kind {
@@ -171,11 +171,11 @@ func DecodeEntry(b []byte) ([]Op, error) {
 		case kindMove:
 			ops = append(ops, r.move())
 		case kindFailover:
-			ops = append(ops, &FailoverOp{TP: r.tp(), Failover: Failover(r.uvarint())})
+			ops = append(ops, &FailoverOp{TP: r.tp(), Failover: Failover(r.Uvarint())})
 		case kindRecover:
 			ops = append(ops, &RecoverOp{})
 		default:
-			if r.err == nil {
+			if !r.Failed() {
 				return nil, fmt.Errorf("entry: unknown operation %d", kind)
 			}
 		}
@@ -189,30 +189,30 @@ const minRecord = 5
 
 func (r *reader) batch() *BatchOp {
 	o := &BatchOp{TP: r.tp(), From: r.offset(), Next: r.offset(), Leader: r.leader()}
-	n := r.count(minRecord)
+	n := r.Count(minRecord)
 	if n > 0 {
 		o.Records = make([]port.Record, 0, n)
 	}
 	off, ts := o.From, int64(0)
 	for i := range n {
-		delta := r.uvarint()
+		delta := r.Uvarint()
 		if delta > 1<<62 || (i > 0 && delta == 0) {
-			r.fail()
+			r.Fail()
 		}
 		off += port.Offset(delta)
-		ts += r.varint()
+		ts += r.Varint()
 		rec := port.Record{Offset: off, Timestamp: ts, Key: r.bytes()}
 		r.content(&rec)
 		if off < o.From || off >= o.Next {
-			r.fail() // also detects an overflow
+			r.Fail() // also detects an overflow
 		}
-		if r.err != nil {
+		if r.Failed() {
 			return o
 		}
 		o.Records = append(o.Records, rec)
 	}
 	if o.Next < o.From {
-		r.fail()
+		r.Fail()
 	}
 	return o
 }
@@ -220,7 +220,7 @@ func (r *reader) batch() *BatchOp {
 // content reads what appendContent wrote.
 func (r *reader) content(rec *port.Record) {
 	rec.Value = r.bytes()
-	if h := r.count(2); h > 0 {
+	if h := r.Count(2); h > 0 {
 		rec.Headers = make([]port.Header, 0, h)
 		for range h {
 			rec.Headers = append(rec.Headers, port.Header{Key: r.string(), Value: r.bytes()})
@@ -230,30 +230,30 @@ func (r *reader) content(rec *port.Record) {
 
 func (r *reader) restoreMids() *RestoreMidsOp {
 	o := &RestoreMidsOp{TP: r.tp(), Next: r.offset()}
-	mids := r.count(len(MidKey{}) + 1)
+	mids := r.Count(len(MidKey{}) + 1)
 	if mids > MidWindowSize {
-		r.fail()
+		r.Fail()
 		return o
 	}
 	previous := port.Offset(0)
 	for i := range mids {
 		var m MidEntry
-		copy(m.Key[:], r.raw(uint64(len(m.Key))))
+		copy(m.Key[:], r.Next(uint64(len(m.Key))))
 		m.Offset = r.rising(previous, o.Next, i == 0)
-		if r.err != nil {
+		if r.Failed() {
 			return o
 		}
 		o.Mids, previous = append(o.Mids, m), m.Offset
 	}
-	dropped := r.count(1)
+	dropped := r.Count(1)
 	if dropped > maxDropped {
-		r.fail()
+		r.Fail()
 		return o
 	}
 	previous = 0
 	for i := range dropped {
 		at := r.rising(previous, o.Next, i == 0)
-		if r.err != nil {
+		if r.Failed() {
 			return o
 		}
 		o.Dropped, previous = append(o.Dropped, at), at
@@ -263,14 +263,14 @@ func (r *reader) restoreMids() *RestoreMidsOp {
 
 // rising reads an offset before end, written as its distance from the previous one in a list.
 func (r *reader) rising(previous, end port.Offset, first bool) port.Offset {
-	delta := r.uvarint()
+	delta := r.Uvarint()
 	if delta > 1<<62 || (delta == 0 && !first) {
-		r.fail()
+		r.Fail()
 		return 0
 	}
 	at := previous + port.Offset(delta)
 	if at < previous || at >= end {
-		r.fail()
+		r.Fail()
 	}
 	return at
 }
@@ -291,7 +291,7 @@ func AppendKept(b []byte, r *port.Record, decodes bool) []byte {
 
 // ReadKept reads what AppendKept wrote into rec, which then shares the memory of b.
 func ReadKept(b []byte, rec *port.Record) (decodes bool) {
-	r := reader{b: b}
+	r := newReader(b)
 	decodes = r.bool()
 	r.content(rec)
 	return decodes

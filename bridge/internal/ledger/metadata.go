@@ -67,10 +67,10 @@ func ParseEpochs(s string) (o StartOp, ok bool, err error) {
 	if err != nil {
 		return StartOp{}, false, fmt.Errorf("commit metadata: %w", err)
 	}
-	r := &reader{b: b}
+	r := newReader(b)
 	o = StartOp{Topic: r.topicID(), AtStart: r.int32(), Scattered: r.bool(), Leaders: r.leaders(), Epochs: r.epochs()}
 	if len(o.Epochs) == 0 {
-		r.fail()
+		r.Fail()
 	}
 	if err := r.done("commit metadata"); err != nil {
 		return StartOp{}, false, err

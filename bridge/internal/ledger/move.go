@@ -197,8 +197,8 @@ func (o *MoveOp) AppendTo(b []byte) []byte {
 
 func (r *reader) move() *MoveOp {
 	o := &MoveOp{
-		TP: r.tp(), Number: r.epoch(), ExpectTopic: r.topicID(), ExpectMove: port.Epoch(r.uvarint()), Reason: r.string(),
-		Failover: Failover(r.uvarint()), Topic: r.topicID(), Partitions: r.int32(), AtStart: r.int32(), Scattered: r.bool(),
+		TP: r.tp(), Number: r.epoch(), ExpectTopic: r.topicID(), ExpectMove: port.Epoch(r.Uvarint()), Reason: r.string(),
+		Failover: Failover(r.Uvarint()), Topic: r.topicID(), Partitions: r.int32(), AtStart: r.int32(), Scattered: r.bool(),
 		First: r.offset(), Next: r.offset(),
 	}
 	o.Segments, o.Former = r.segments(o.First, o.Next), r.epochs()
@@ -218,8 +218,8 @@ func (l *Ledger) appendMove(b []byte) []byte {
 }
 
 func (r *reader) moveOf(l *Ledger) {
-	l.failover = Failover(r.uvarint())
-	l.move = lastMove{epoch: port.Epoch(r.uvarint()), first: r.offset(), reason: r.string()}
+	l.failover = Failover(r.Uvarint())
+	l.move = lastMove{epoch: port.Epoch(r.Uvarint()), first: r.offset(), reason: r.string()}
 	l.move.segments, l.move.former = r.segments(l.move.first, maxOffset), r.epochs()
 }
 
@@ -239,17 +239,17 @@ const maxOffset = 1 << 61
 
 // segments reads a table whose offsets are in [first, next].
 func (r *reader) segments(first, next port.Offset) []Segment {
-	n := r.count(4)
+	n := r.Count(4)
 	if n > maxSegments || first > next || next > maxOffset {
-		r.fail()
+		r.Fail()
 	}
 	var out []Segment
 	for range n {
-		s := Segment{From: port.Position{Epoch: r.epoch(), Seqno: port.Seqno(r.uvarint())}, To: r.offset(), Len: r.offset()}
+		s := Segment{From: port.Position{Epoch: r.epoch(), Seqno: port.Seqno(r.Uvarint())}, To: r.offset(), Len: r.offset()}
 		if s.To < first || s.Len > next-s.To || len(out) > 0 && !s.From.After(out[len(out)-1].From) {
-			r.fail()
+			r.Fail()
 		}
-		if r.err != nil {
+		if r.Failed() {
 			return nil
 		}
 		out = append(out, s)

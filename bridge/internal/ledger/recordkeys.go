@@ -51,13 +51,13 @@ func RestoreRecordKeys(ledgers map[port.TopicPartition]*Ledger, b []byte) {
 	if end < 1 || b[0] != recordKeysFormat || crc32.ChecksumIEEE(b[:end]) != binary.BigEndian.Uint32(b[end:]) {
 		return
 	}
-	for r := (&reader{b: b[1:end]}); r.err == nil && len(r.b) > 0; {
+	for r := newReader(b[1:end]); r.Len() > 0; {
 		l, topic := ledgers[r.tp()], r.topicID()
-		for range r.count(minRecordKey) {
+		for range r.Count(minRecordKey) {
 			var mid MidKey
-			copy(mid[:], r.raw(uint64(len(mid))))
-			offset, hash := r.offset(), r.raw(16)
-			if r.err != nil || l == nil || l.topic != topic {
+			copy(mid[:], r.Next(uint64(len(mid))))
+			offset, hash := r.offset(), r.Next(16)
+			if r.Failed() || l == nil || l.topic != topic {
 				continue
 			}
 			if i, ok := l.mids.index[mid]; ok && l.mids.ring[i].Offset == offset {

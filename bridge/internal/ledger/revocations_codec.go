@@ -46,29 +46,29 @@ func (r *reader) revoke() *RevokeOp {
 
 // unixMs reads a time and refuses impossible ones.
 func (r *reader) unixMs() int64 {
-	v := r.uvarint()
+	v := r.Uvarint()
 	if v > port.MaxUnixMs {
-		r.fail()
+		r.Fail()
 		return 0
 	}
 	return int64(v)
 }
 
 func (r *reader) revocations() []port.Revocation {
-	n := r.count(minRevocation)
+	n := r.Count(minRevocation)
 	if n > port.MaxRevocations {
-		r.fail()
+		r.Fail()
 		return nil
 	}
 	var list []port.Revocation
 	for range n {
-		v := port.Revocation{By: port.RevokeBy(r.byte()), Value: r.string(), At: r.unixMs()}
+		v := port.Revocation{By: port.RevokeBy(r.Byte()), Value: r.string(), At: r.unixMs()}
 		v.Until = v.At + r.unixMs()
 		v.Reason = r.string()
-		if r.err == nil && v.Validate() != nil {
-			r.fail()
+		if !r.Failed() && v.Validate() != nil {
+			r.Fail()
 		}
-		if r.err != nil {
+		if r.Failed() {
 			return nil
 		}
 		list = append(list, v)
@@ -83,7 +83,7 @@ func (r *reader) revocationSet() RevocationSet {
 	for i := range list {
 		v := &list[i]
 		if i > 0 && compareRevocations(&list[i-1], v) >= 0 {
-			r.fail()
+			r.Fail()
 			return nil
 		}
 		s[revocationKey{v.By, v.Value}] = revocationTerms{v.At, v.Until, v.Reason}

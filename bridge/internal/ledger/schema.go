@@ -44,16 +44,16 @@ func appendSchema(b []byte, id port.SchemaID, s *port.Schema) []byte {
 const byGUID = 1 << 32
 
 func (r *reader) schema() *SchemaOp {
-	n := r.uvarint()
+	n := r.Uvarint()
 	id := port.NumberedSchema(uint32(n))
 	if n == byGUID {
-		copy(id[:], r.raw(uint64(len(id))))
+		copy(id[:], r.Next(uint64(len(id))))
 	}
 	if _, numbered := id.Number(); n > byGUID || numbered != (n < byGUID) {
-		r.fail()
+		r.Fail()
 	}
 	o := &SchemaOp{ID: id, Schema: port.Schema{Type: r.string(), Text: r.string()}}
-	for range r.count(2) {
+	for range r.Count(2) {
 		o.References = append(o.References, port.SchemaReference{Name: r.string(), Text: r.string()})
 	}
 	return o
@@ -72,12 +72,12 @@ func appendSchemas(b []byte, list []*SchemaOp) []byte {
 
 // schemas reads what appendSchemas wrote. The ids must rise.
 func (r *reader) schemas() (list []*SchemaOp) {
-	for range r.count(4) {
+	for range r.Count(4) {
 		o := r.schema()
 		if len(list) > 0 && CompareSchemas(o.ID, list[len(list)-1].ID) <= 0 {
-			r.fail()
+			r.Fail()
 		}
-		if r.err != nil {
+		if r.Failed() {
 			return nil
 		}
 		list = append(list, o)

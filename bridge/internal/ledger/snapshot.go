@@ -82,37 +82,37 @@ func (l *Ledger) appendTo(b []byte) []byte {
 
 // Clone returns a copy of a started ledger that later operations do not change.
 func (l *Ledger) Clone() *Ledger {
-	c := (&reader{b: l.appendTo(nil)}).ledger()
+	c := newReader(l.appendTo(nil)).ledger()
 	c.numbered, c.confirmed, c.failover, c.move, c.recovery = l.numbered, l.confirmed, l.failover, l.move, l.recovery
 	return c
 }
 
 // DecodeSnapshot reads what EncodeSnapshot wrote.
 func DecodeSnapshot(b []byte) (map[port.TopicPartition]*Ledger, RevocationSet, []*SchemaOp, error) {
-	r := &reader{b: b}
-	format := r.byte()
-	if r.err == nil && (format < snapshotFormat || format > snapshotRecovery) {
+	r := newReader(b)
+	format := r.Byte()
+	if !r.Failed() && (format < snapshotFormat || format > snapshotRecovery) {
 		return nil, nil, nil, fmt.Errorf("snapshot of format %d: this build reads formats %d to %d", format, snapshotFormat, snapshotRecovery)
 	}
 	const minLedger = 24
-	n := r.count(minLedger)
+	n := r.Count(minLedger)
 	ledgers := make(map[port.TopicPartition]*Ledger)
 	for range n {
 		tp := r.tp()
 		l := r.ledger()
-		if r.err == nil && format >= snapshotNumbers {
-			l.numbered, l.confirmed = r.bool(), epochEnd{port.Epoch(r.uvarint()), r.offset()}
+		if !r.Failed() && format >= snapshotNumbers {
+			l.numbered, l.confirmed = r.bool(), epochEnd{port.Epoch(r.Uvarint()), r.offset()}
 		}
-		if r.err == nil && format >= snapshotMoves {
+		if !r.Failed() && format >= snapshotMoves {
 			r.moveOf(l)
 		}
-		if r.err == nil && format >= snapshotRecovery {
-			l.recovery = recovery(r.byte())
+		if !r.Failed() && format >= snapshotRecovery {
+			l.recovery = recovery(r.Byte())
 			if l.recovery > recovered {
-				r.fail()
+				r.Fail()
 			}
 		}
-		if r.err != nil {
+		if r.Failed() {
 			break
 		}
 		if _, twice := ledgers[tp]; twice {
@@ -136,30 +136,30 @@ func DecodeSnapshot(b []byte) (map[port.TopicPartition]*Ledger, RevocationSet, [
 
 func (r *reader) ledger() *Ledger {
 	l := &Ledger{topic: r.topicID(), partitions: r.int32(), atStart: r.int32(), scattered: r.bool(),
-		term: port.Term(r.uvarint()), epochs: r.epochs(), leaders: r.leaders()}
+		term: port.Term(r.Uvarint()), epochs: r.epochs(), leaders: r.leaders()}
 	if len(l.epochs) == 0 {
-		r.fail()
+		r.Fail()
 	}
-	mids := r.count(17)
+	mids := r.Count(17)
 	if mids > MidWindowSize {
-		r.fail()
+		r.Fail()
 	}
 	for range mids {
 		var k MidKey
-		copy(k[:], r.raw(uint64(len(k))))
+		copy(k[:], r.Next(uint64(len(k))))
 		o := r.offset()
-		if r.err != nil {
+		if r.Failed() {
 			return nil
 		}
 		if _, twice := l.mids.Find(k); twice {
-			r.fail()
+			r.Fail()
 			return nil
 		}
 		l.mids.Add(MidEntry{Key: k, Offset: o})
 	}
-	dropped := r.count(1)
+	dropped := r.Count(1)
 	if dropped > maxDropped {
-		r.fail()
+		r.Fail()
 		return nil
 	}
 	for range dropped {

@@ -246,19 +246,19 @@ func DecodeTimeIndexes(b []byte) (map[port.TopicPartition]*TimeIndex, error) {
 	if b[0] != timeIndexFormat {
 		return nil, fmt.Errorf("time indexes of format %d: this build reads format %d", b[0], timeIndexFormat)
 	}
-	r := &reader{b: b[1:end]}
+	r := newReader(b[1:end])
 	indexes := make(map[port.TopicPartition]*TimeIndex)
-	for range r.count(6) {
+	for range r.Count(6) {
 		tp := r.tp()
-		x := &TimeIndex{last: r.position(), records: r.varint()}
+		x := &TimeIndex{last: r.position(), records: r.Varint()}
 		previous := timeEntry{records: -1}
-		for range r.count(5) {
-			e := timeEntry{at: r.position(), timestamp: r.varint(), records: r.varint()}
-			both := r.uvarint()
+		for range r.Count(5) {
+			e := timeEntry{at: r.position(), timestamp: r.Varint(), records: r.Varint()}
+			both := r.Uvarint()
 			e.run, e.checksum = uint32(both>>32), uint32(both)
 			x.run = max(x.run, e.run)
 			if !e.at.After(previous.at) || e.timestamp <= previous.timestamp || e.records <= previous.records {
-				r.fail()
+				r.Fail()
 				break
 			}
 			x.entries, previous = append(x.entries, e), e
@@ -273,5 +273,5 @@ func appendPosition(b []byte, at port.Position) []byte {
 }
 
 func (r *reader) position() port.Position {
-	return port.Position{Epoch: port.Epoch(r.uvarint()), Seqno: port.Seqno(r.uvarint())}
+	return port.Position{Epoch: port.Epoch(r.Uvarint()), Seqno: port.Seqno(r.Uvarint())}
 }

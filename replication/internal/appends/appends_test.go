@@ -68,7 +68,7 @@ func encodedRequest(m *raft.AppendEntriesRequest) []byte {
 	return encoded(func(w writer) error { return w.request(m) })
 }
 
-func reading(b []byte) *reader { return &reader{Reader: bufio.NewReaderSize(bytes.NewReader(b), 16)} }
+func reading(b []byte) *reader { return new(newReader(bufio.NewReaderSize(bytes.NewReader(b), 16))) }
 
 // Each field arrives, and a message that is cut at any byte is an error.
 func TestMessages(t *testing.T) {
@@ -87,8 +87,8 @@ func TestMessages(t *testing.T) {
 		for n := range len(b) + 1 {
 			r := reading(b[:n])
 			got, refusal := r.answer()
-			if whole := n == len(b); whole != (r.err == nil) || whole && (refusal != nil || !reflect.DeepEqual(&got, answer)) {
-				t.Fatalf("seed %d, %d of %d bytes: %+v, %v, %v, want %+v", seed, n, len(b), got, refusal, r.err, answer)
+			if whole := n == len(b); whole != (r.Err == nil) || whole && (refusal != nil || !reflect.DeepEqual(&got, answer)) {
+				t.Fatalf("seed %d, %d of %d bytes: %+v, %v, %v, want %+v", seed, n, len(b), got, refusal, r.Err, answer)
 			}
 		}
 	}
@@ -125,8 +125,8 @@ func TestMemoryGrowsWithTheBytesThatArrive(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		r.bytes(maxData)
 		runtime.ReadMemStats(&after)
-		if used := after.TotalAlloc - before.TotalAlloc; used > 4*step || r.err == nil || errors.Is(r.err, ErrMalformed) != (claimed > maxData) {
-			t.Errorf("%d bytes claimed: %d allocated, %v", claimed, used, r.err)
+		if used := after.TotalAlloc - before.TotalAlloc; used > 4*step || r.Err == nil || errors.Is(r.Err, ErrMalformed) != (claimed > maxData) {
+			t.Errorf("%d bytes claimed: %d allocated, %v", claimed, used, r.Err)
 		}
 	}
 }

@@ -16,12 +16,12 @@ import (
 	"bufio"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
 	"math"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/tidewire/tidewire/internal/binread"
 )
 
 const (
@@ -92,39 +92,27 @@ func bit(b bool) uint64 {
 }
 
 // A reader returns zero values after its first error.
-type reader struct {
-	*bufio.Reader
-	err error
+type reader struct{ binread.Stream }
+
+func newReader(from *bufio.Reader) reader {
+	return reader{binread.Stream{Reader: from, Malformed: ErrMalformed}}
 }
 
-func (r *reader) number(limit uint64) (n uint64) {
-	if r.err == nil {
-		n, r.err = binary.ReadUvarint(r.Reader)
-	}
-	if r.err == nil && n > limit {
-		r.err = fmt.Errorf("%w: %d, at most %d", ErrMalformed, n, limit)
-	}
-	if r.err != nil {
-		return 0
-	}
-	return n
-}
-
-func (r *reader) uint64() uint64 { return r.number(math.MaxUint64) }
+func (r *reader) uint64() uint64 { return r.Number(math.MaxUint64) }
 
 // bytes returns memory of its own, so that an entry that is kept does not keep its message. The
 // memory grows with the bytes that arrive, not with the length that is claimed.
 func (r *reader) bytes(limit uint64) (b []byte) {
-	for size := int(r.number(limit)); len(b) < size && r.err == nil; {
+	for size := int(r.Number(limit)); len(b) < size && r.Err == nil; {
 		more := make([]byte, min(size, max(2*len(b), step)))
-		_, r.err = io.ReadFull(r.Reader, more[copy(more, b):])
+		r.Fill(more[copy(more, b):])
 		b = more
 	}
 	return b
 }
 
 func (r *reader) header() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersion(r.number(math.MaxInt32)), ID: r.bytes(maxText), Addr: r.bytes(maxText)}
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersion(r.Number(math.MaxInt32)), ID: r.bytes(maxText), Addr: r.bytes(maxText)}
 }
 
 func (r *reader) request() (*raft.AppendEntriesRequest, error) {
@@ -133,23 +121,23 @@ func (r *reader) request() (*raft.AppendEntriesRequest, error) {
 		RPCHeader: r.header(), Term: r.uint64(), Leader: r.bytes(maxText),
 		PrevLogEntry: r.uint64(), PrevLogTerm: r.uint64(), LeaderCommitIndex: r.uint64(),
 	}
-	for n := r.number(maxEntries); n > 0 && r.err == nil; n-- {
+	for n := r.Number(maxEntries); n > 0 && r.Err == nil; n-- {
 		m.Entries = append(m.Entries, &raft.Log{
-			Index: r.uint64(), Term: r.uint64(), Type: raft.LogType(r.number(math.MaxUint8)),
-			AppendedAt: time.Unix(int64(r.uint64()), int64(r.number(999_999_999))).UTC(),
+			Index: r.uint64(), Term: r.uint64(), Type: raft.LogType(r.Number(math.MaxUint8)),
+			AppendedAt: time.Unix(int64(r.uint64()), int64(r.Number(999_999_999))).UTC(),
 			Data:       r.bytes(maxData), Extensions: r.bytes(maxData),
 		})
 	}
-	return m, r.err
+	return m, r.Err
 }
 
 // answer returns the peer's answer, or the error that the peer has sent instead. Both are void if
-// r.err is set.
+// r.Err is set.
 func (r *reader) answer() (m raft.AppendEntriesResponse, refusal error) {
 	if text := r.bytes(maxText); len(text) > 0 {
 		return m, errors.New(string(text))
 	}
 	return raft.AppendEntriesResponse{
-		RPCHeader: r.header(), Term: r.uint64(), LastLog: r.uint64(), Success: r.number(1) == 1, NoRetryBackoff: r.number(1) == 1,
+		RPCHeader: r.header(), Term: r.uint64(), LastLog: r.uint64(), Success: r.Number(1) == 1, NoRetryBackoff: r.Number(1) == 1,
 	}, nil
 }

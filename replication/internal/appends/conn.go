@@ -26,7 +26,7 @@ const (
 // a request to Raft; the answer goes to its RespChan, once. Serve also ends when done is closed.
 func Serve(c net.Conn, done <-chan struct{}, submit func(raft.RPC)) {
 	defer func() { _ = c.Close() }()
-	r, w := reader{Reader: bufio.NewReaderSize(c, requestBuffer)}, writer{bufio.NewWriterSize(c, answerBuffer)}
+	r, w := newReader(bufio.NewReaderSize(c, requestBuffer)), writer{bufio.NewWriterSize(c, answerBuffer)}
 	answers := make(chan raft.RPCResponse, 1)
 	for {
 		request, err := r.request()
@@ -86,13 +86,13 @@ func (cl *Client) Call(to raft.ServerAddress, request *raft.AppendEntriesRequest
 			if err != nil {
 				return err
 			}
-			c = &conn{raw, reader{Reader: bufio.NewReaderSize(raw, answerBuffer)}, writer{bufio.NewWriterSize(raw, requestBuffer)}}
+			c = &conn{raw, newReader(bufio.NewReaderSize(raw, answerBuffer)), writer{bufio.NewWriterSize(raw, requestBuffer)}}
 		}
 		_ = c.SetDeadline(deadline)
 		err := c.w.request(request)
 		if err == nil {
 			m, refusal := c.r.answer()
-			if err = c.r.err; err == nil {
+			if err = c.r.Err; err == nil {
 				*answer = m
 				cl.keep(to, c)
 				return refusal

@@ -12,10 +12,10 @@ import (
 	"bufio"
 	"encoding/binary"
 	"errors"
-	"io"
 	"math"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/binread"
 	"github.com/tidewire/tidewire/internal/bufpool"
 )
 
@@ -97,74 +97,56 @@ func newAnswer(found []bridge.RowsFound, err error) []byte {
 }
 
 // A reader returns zeros after its first error.
-type reader struct {
-	*bufio.Reader
-	err error
-}
+type reader struct{ binread.Stream }
 
-func (r *reader) number(most uint64) (n uint64) {
-	if r.err == nil {
-		if n, r.err = binary.ReadUvarint(r); r.err == nil && n > most {
-			r.err = errMalformed
-		}
-	}
-	if r.err != nil {
-		return 0
-	}
-	return n
+func newReader(from *bufio.Reader) reader {
+	return reader{binread.Stream{Reader: from, Malformed: errMalformed}}
 }
 
 // count reads a number, and takes it from left.
 func (r *reader) count(left *int) int {
-	n := int(r.number(uint64(*left)))
+	n := int(r.Number(uint64(*left)))
 	*left -= n
 	return n
 }
 
-func (r *reader) fill(b []byte) []byte {
-	if r.err == nil {
-		_, r.err = io.ReadFull(r, b)
-	}
-	return b
-}
-
-func (r *reader) text() string { return string(r.fill(make([]byte, r.number(maxText)))) }
+func (r *reader) text() string { return string(r.Fill(make([]byte, r.Number(maxText)))) }
 
 func (r *reader) request() (request, error) {
 	left := maxNumbers
-	q := request{topic: r.text(), bytes: int(r.number(math.MaxInt32))}
+	q := request{topic: r.text(), bytes: int(r.Number(math.MaxInt32))}
 	q.wants = make([]bridge.RowsWanted, r.count(&left))
 	for i := range q.wants {
 		w := &q.wants[i]
-		w.Partition = int32(r.number(math.MaxInt32))
-		w.Head = bridge.Position{Epoch: bridge.Epoch(r.number(math.MaxUint64)), Seqno: bridge.Seqno(r.number(math.MaxUint64))}
+		w.Partition = int32(r.Number(math.MaxInt32))
+		w.Head = bridge.Position{Epoch: bridge.Epoch(r.Number(math.MaxUint64)), Seqno: bridge.Seqno(r.Number(math.MaxUint64))}
 		w.Offsets = make([]bridge.Offset, r.count(&left))
 		for k := range w.Offsets {
-			w.Offsets[k] = bridge.Offset(r.number(math.MaxInt64))
+			w.Offsets[k] = bridge.Offset(r.Number(math.MaxInt64))
 		}
 	}
-	return q, r.err
+	return q, r.Err
 }
 
 // answer reads the answer to some wants. The rows are spare slices. After an error the connection can be
 // used again only if that is a *refusal.
 func (r *reader) answer(wants []bridge.RowsWanted) ([]bridge.RowsFound, error) {
-	if kind := r.number(failed); kind != answered {
-		if text := r.text(); r.err == nil {
+	if kind := r.Number(failed); kind != answered {
+		if text := r.text(); r.Err == nil {
 			return nil, &refusal{text, kind == noCopy}
 		}
 	}
 	found, sizes, left := make([]bridge.RowsFound, len(wants)), make([]int, len(wants)), maxRows
 	for i, w := range wants {
-		found[i].Looked, sizes[i] = int(r.number(uint64(len(w.Offsets)))), r.count(&left)
+		found[i].Looked, sizes[i] = int(r.Number(uint64(len(w.Offsets)))), r.count(&left)
 	}
 	for i, size := range sizes {
-		if size > 0 && r.err == nil {
-			found[i].Rows = r.fill(bufpool.Get(size)[:size])
+		if size > 0 && r.Err == nil {
+			found[i].Rows = r.Fill(bufpool.Get(size)[:size])
 		}
 	}
-	if r.err != nil {
-		return nil, r.err
+	if r.Err != nil {
+		return nil, r.Err
 	}
 	return found, nil
 }

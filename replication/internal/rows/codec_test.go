@@ -10,7 +10,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 )
 
-func readerOf(b []byte) *reader { return &reader{Reader: bufio.NewReader(bytes.NewReader(b))} }
+func readerOf(b []byte) *reader { return new(newReader(bufio.NewReader(bytes.NewReader(b)))) }
 
 var twoWants = []bridge.RowsWanted{
 	{Partition: 3, Head: bridge.Position{Epoch: 7, Seqno: 1 << 40}, Offsets: []bridge.Offset{0, 300}},
@@ -37,9 +37,9 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := readerOf(b)
 		found, refused := r.answer(twoWants)
-		if r.err != nil {
-			if found != nil || refused != r.err {
-				t.Fatalf("after %v: %+v, %v", r.err, found, refused)
+		if r.Err != nil {
+			if found != nil || refused != r.Err {
+				t.Fatalf("after %v: %+v, %v", r.Err, found, refused)
 			}
 			return
 		}
@@ -79,7 +79,7 @@ func TestLimitsAndCuts(t *testing.T) {
 	for _, whole := range [][]byte{newAnswer([]bridge.RowsFound{{Looked: 2, Rows: []byte("rows")}, {}}, nil), newAnswer(nil, errors.New("no"))} {
 		for n := range whole {
 			r := readerOf(whole[:n])
-			if _, err := r.answer(twoWants); err == nil || r.err == nil {
+			if _, err := r.answer(twoWants); err == nil || r.Err == nil {
 				t.Errorf("%q counts as an answer", whole[:n])
 			}
 		}

@@ -32,7 +32,7 @@ const (
 // the edge node has vanished. copies may be nil.
 func Serve(ctx context.Context, c net.Conn, copies bridge.StateService) {
 	defer func() { _ = c.Close() }()
-	r := reader{Reader: bufio.NewReaderSize(c, readBuffer)}
+	r := newReader(bufio.NewReaderSize(c, readBuffer))
 	for {
 		q, err := r.request()
 		if err != nil {
@@ -113,7 +113,7 @@ func (cl *Client) Rows(ctx context.Context, v Voter, topic string, wants []bridg
 		_ = c.SetDeadline(deadline)
 		var found []bridge.RowsFound
 		if _, err = c.Write(q); err == nil {
-			if found, err = c.r.answer(wants); c.r.err == nil {
+			if found, err = c.r.answer(wants); c.r.Err == nil {
 				cl.keep(c)
 				return found, err
 			}
@@ -169,7 +169,7 @@ func (cl *Client) connect(ctx context.Context, v Voter, deadline time.Time) (_ *
 		cl.refused.Store(&failedDial{v.Followed, time.Now(), err})
 		return nil, false, err
 	}
-	c := &conn{Conn: raw, r: reader{Reader: bufio.NewReaderSize(raw, readBuffer)}, followed: v.Followed}
+	c := &conn{Conn: raw, r: newReader(bufio.NewReaderSize(raw, readBuffer)), followed: v.Followed}
 	c.forget = context.AfterFunc(v.Followed, func() { _ = raw.Close() })
 	return c, false, nil
 }
