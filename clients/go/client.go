@@ -58,7 +58,6 @@ type Client struct {
 	// extra has the clients for subscriptions that cannot share the connection.
 	extra   []*Client
 	isExtra bool
-	ignored ignored
 	// asyncQueues has the publishes of PublishAsync, and those of Publish behind them, by subject. The first of each
 	// is running.
 	asyncQueues map[string][]*publish
@@ -288,9 +287,6 @@ func (c *Client) detach(n *conn, tooLarge bool) {
 		return
 	}
 	c.conn, c.node = nil, n.node
-	if !n.old {
-		c.ignored = ignored{} // it may know State and filters, so it ends the row of nodes that do not
-	}
 	for _, f := range c.feeds {
 		f.disconnected()
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
@@ -54,7 +53,6 @@ type conn struct {
 	login     login // the last token that was accepted
 	clock     clock
 	authed    bool // a token was accepted
-	old       bool // the node knows no State or no filters, and the connection ends because of that
 	// refused has a function for each op that was refused because it needs a token. Its argument
 	// says whether the server has accepted a token since.
 	refused []func(bool)
@@ -287,11 +285,6 @@ func (n *conn) addresses(raw json.RawMessage) []string {
 		if err == nil && (strings.HasPrefix(u, "wss:") || !strings.HasPrefix(n.addr, "wss:")) {
 			out = append(out, u)
 		}
-	}
-	if !n.c.cfg.InOrder {
-		// An older node names the nodes in the same order to all its clients, and they must not all
-		// choose the first one.
-		rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
 	}
 	return out
 }

@@ -65,7 +65,7 @@ func (b *scrollback) cursor() Vector {
 }
 
 // HasEarlier reports whether the key may have records before those that the subscription and Earlier have got. That is
-// not known until a node has said so, in its answer to Last or with a page. A node of 0.11.0 says it only with a page.
+// not known until a node has said so, in its answer to Last or with a page.
 func (s *Subscription) HasEarlier() (has, isKnown bool) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -190,10 +190,8 @@ func (n *conn) fetchEarlier(ctx context.Context, query url.Values, token string)
 	if err != nil {
 		return earlierAnswer{}, err
 	}
-	// Such a node has answered with its newest records, which the application must not take for earlier ones.
 	if header.Get("Tidewire-Before") == "" {
-		return earlierAnswer{}, &Error{Code: CodeUnavailable,
-			Message: n.node + " runs an older release, which cannot scroll back, or a proxy drops Tidewire-Before: upgrade it"}
+		return earlierAnswer{}, &Error{Code: CodeUnavailable, Message: "Tidewire-Before is missing: let proxies pass that header"}
 	}
 	before, err := ParseVector(header.Get("Tidewire-Before"))
 	if err != nil {

@@ -136,19 +136,13 @@ func (f *feed) sub(n *conn, r request, conflate time.Duration, then func(*answer
 		if a.Op != "subbed" && f.wire == &r {
 			f.wire = nil
 		}
-		switch {
-		case f.over:
-		case a.Op == "subbed" && !f.want.known(a):
-			f.ignored(n, a)
-		default:
-			if a.Op == "subbed" {
-				f.c.ignored.known(f.want)
-			}
-			if a.Code == CodeLimit {
-				f.c.requests.watches.limited(r.Subject, a.RetryMS > 0)
-			}
-			then(a)
+		if f.over {
+			return
 		}
+		if a.Code == CodeLimit {
+			f.c.requests.watches.limited(r.Subject, a.RetryMS > 0)
+		}
+		then(a)
 	})
 }
 

@@ -21,7 +21,7 @@ func errLoggedOut() *Error {
 // An identity says whom a token names. An empty field is unknown.
 type identity struct {
 	user string // as a node says
-	sub  string // as the token says, which is also known without a connection and with older nodes
+	sub  string // as the token says, which is also known without a connection
 }
 
 // identityOf reads a token if it is a JWT. It is not verified, because it only ever holds a publish back.

@@ -66,8 +66,8 @@ type Gap struct {
 	//
 	// A reason that starts with "since_" says that the subscription starts later than SubOptions.Since:
 	// "since_limit" (the operator's bound), "since_retention" (Kafka no longer has the records), "since_start"
-	// (they are from before the cluster read the topic) or "since_unsupported" (the node runs an older release).
-	// One that starts with "last_", such as "last_index" or "last_unsupported", says why the subscription starts with
+	// (they are from before the cluster read the topic) or "since_unsupported" (the node cannot read the time).
+	// One that starts with "last_", such as "last_index", says why the subscription starts with
 	// fewer records than SubOptions.Last.
 	Reason string
 	At     Vector // where the subscription continues

@@ -42,20 +42,15 @@ func (o *SubOptions) checkLast() error {
 }
 
 // startGap returns the reason of a gap if the answer to a sub without a vector starts later than the options ask, or
-// "". It notes in the answer which option the node has ignored.
+// "".
 func (o *SubOptions) startGap(a *answer) string {
-	field, isApplied, limited := "since", a.Since != nil, a.SinceLimited
-	if !o.hasSince() {
-		field, isApplied, limited = "last", o.Last == 0 || a.Last != 0, a.LastLimited
-	}
 	switch {
-	case field == "last" && (limited == "start" || limited == "limit"):
+	case a.SinceLimited != "":
+		return "since_" + a.SinceLimited
+	case o.hasSince() && a.Since == nil:
+		return "since_unsupported" // A node ignores a time that it cannot read, and says why in a warning.
+	case a.LastLimited == "" || a.LastLimited == "start" || a.LastLimited == "limit":
 		return "" // These reasons name the start of what the cluster serves, so nothing is lost.
-	case limited != "":
-		return field + "_" + limited
-	case !isApplied:
-		a.ignored = field
-		return field + "_unsupported"
 	}
-	return ""
+	return "last_" + a.LastLimited
 }

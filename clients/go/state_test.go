@@ -101,10 +101,7 @@ func TestApplicationHasTheStateOfTheTopic(t *testing.T) {
 				if op.Op != "sub" || !wild {
 					return nil
 				}
-				switch answers.IntN(12) {
-				case 0: // a node of an older release
-					return map[string]any{"op": "subbed", "id": op.ID, "subject": op.Subject, "at": [][3]uint64{{0, 1, 1}}}
-				case 1, 2:
+				if answers.IntN(6) == 0 {
 					return map[string]any{"op": "error", "id": op.ID, "code": "unavailable", "message": "", "retry_ms": 1}
 				}
 				return nil

@@ -2,7 +2,6 @@ package tidewire
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -40,22 +39,6 @@ func (o *SubOptions) want(subject string) want {
 		w.pages = paging{subject: subject, limit: o.Limit, order: cmp.Or(o.Order, OrderKey)}
 	}
 	return w
-}
-
-// known reports whether the node that has answered a sub knows all of the want. A node of an older
-// release ignores what it does not know.
-func (w want) known(a *answer) bool { return (!w.state || a.State) && (w.filter == "" || a.Filter) }
-
-// ignored counts the last connections in a row whose nodes did not know State, or filters.
-type ignored struct{ state, filter int }
-
-func (i *ignored) known(w want) {
-	if w.state {
-		i.state = 0
-	}
-	if w.filter != "" {
-		i.filter = 0
-	}
 }
 
 func topicOf(subject string) string {
@@ -174,32 +157,5 @@ func (c *Client) stopped() bool {
 		return true
 	default:
 		return false
-	}
-}
-
-// ignored is called when the node is of a release that does not know the feed's want. Another node
-// may know it. The client gives up after several connections in a row to such nodes. They are at
-// least five even if there are fewer addresses, because one address may stand for several nodes. mu
-// is held.
-func (f *feed) ignored(n *conn, a *answer) {
-	const many = 5
-	c := f.c
-	times, code, cannot := &c.ignored.filter, CodeBadRequest, "cannot filter "+f.subject
-	if f.want.state && !a.State {
-		times, code, cannot = &c.ignored.state, CodeNoState, "cannot start "+f.subject+" with its state"
-	}
-	if *times++; *times < max(many, len(c.cfg.Nodes)) {
-		n.useful, n.old = false, true
-		n.cancel(fmt.Errorf("%s runs an older release, which %s", n.node, cannot))
-		return
-	}
-	f.asking = true // so that no sub is sent for the subscriptions that this loop has not ended yet
-	err := &Error{Code: code, Message: "the nodes run an older release, which " + cannot + ": upgrade them"}
-	for _, widest := range []bool{false, true} {
-		for s := range f.readers {
-			if (s.subject == f.subject) == widest {
-				s.finish(err)
-			}
-		}
 	}
 }

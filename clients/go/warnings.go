@@ -27,9 +27,6 @@ func (w *warnings) report(a *answer) {
 	if a.Warnings != nil {
 		_ = json.Unmarshal(a.Warnings, &texts) // What a newer node sends in another form is skipped.
 	}
-	if a.ignored != "" {
-		texts = append(texts, "The node runs an older release, which ignores "+a.ignored+": upgrade it.")
-	}
 	for _, text := range texts {
 		w.add(a.Subject, text)
 	}

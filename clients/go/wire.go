@@ -74,18 +74,14 @@ type answer struct {
 	KeyAt     int        `json:"key_at"`
 	At        Vector     `json:"at"`
 	Recovered *bool      `json:"recovered"`
-	State     bool       `json:"state"`
-	Filter    bool       `json:"filter"`
 	Gap       string     `json:"gap"`
 	Lost      []wireLost `json:"lost"`
 	Reason    string     `json:"reason"`
 	// subbed, after a sub with since or last
 	Since        *int64 `json:"since"`
 	SinceLimited string `json:"since_limited"`
-	Last         int    `json:"last"`
 	LastMore     *bool  `json:"last_more"`
 	LastLimited  string `json:"last_limited"`
-	ignored      string // The client sets it to the field that the node has ignored, and shows a warning of its own.
 	// any answer
 	Warnings json.RawMessage `json:"warnings"`
 	// stale

@@ -230,7 +230,7 @@ func TestSubSince(t *testing.T) {
 	for flag, want := range map[string]string{"1d": `"86400s"`, "2027-01-15T09:00:00+01:00": "1800000000000", "1800000000": "1800000000000", "0": "0"} {
 		cl, vars := cluster(t, 1)
 		r := startCmd(t, vars, nil, "sub", "/a", "-since", flag)
-		// This node ignores since, as older releases do.
+		// This node ignores since, as a real one does with a time that it cannot read.
 		eventually(t, "the note", func() bool { return strings.Contains(r.err.String(), "start later than -since (since_unsupported)") })
 		r.cancel()
 		r.wait(t, exitOK)
@@ -241,10 +241,16 @@ func TestSubSince(t *testing.T) {
 	}
 }
 
-func TestSubReportsANodeWithoutLast(t *testing.T) {
-	_, vars := cluster(t, 1) // This node ignores last, as older releases do.
-	r := startCmd(t, vars, nil, "sub", "/a/k", "-last", "5")
-	eventually(t, "the note", func() bool { return strings.Contains(r.err.String(), "than -last has found (last_unsupported)") })
+func TestSubReportsALimitedLast(t *testing.T) {
+	cl := &tidewiretest.Cluster{OnOp: func(op *tidewiretest.Op) any {
+		return map[string]any{"op": "subbed", "id": op.ID, "subject": op.Subject, "at": [][3]uint64{{0, 1, 9}}, "last_limited": "index"}
+	}}
+	if err := cl.Start(1); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cl.Close)
+	r := startCmd(t, nil, nil, "sub", "/a/k", "-last", "5", "-nodes", cl.Addrs()[0])
+	eventually(t, "the note", func() bool { return strings.Contains(r.err.String(), "than -last has found (last_index)") })
 	r.cancel()
 	r.wait(t, exitOK)
 }

@@ -53,8 +53,7 @@ const cursorOf = (at: Places): string => JSON.stringify(vectorOf(at));
 
 function readPage(frames: string[], headers: Headers): Page {
   const before = headers.get('Tidewire-Before');
-  // Such a node has answered with its newest records, which the application must not take for earlier ones.
-  if (!before) throw new TidewireError('unavailable', 'the node runs an older release, which cannot scroll back, or a proxy drops Tidewire-Before: upgrade it');
+  if (!before) throw new TidewireError('unavailable', 'Tidewire-Before is missing: let proxies pass that header');
   const records = frames.map((frame) => {
     const a = JSON.parse(frame);
     return message(a, position(a.pos), frame);

@@ -23,5 +23,6 @@ export function startGap(field: 'since' | 'last', a: Answer): string | undefined
   // These reasons name the start of what the cluster serves, so nothing is lost.
   if (field === 'last' && (reason === 'start' || reason === 'limit')) return undefined;
   if (reason) return `${field}_${reason}`;
-  return a[field] === undefined ? `${field}_unsupported` : undefined;
+  // A node ignores a time that it cannot read, and says why in a warning.
+  return field === 'since' && a.since === undefined ? 'since_unsupported' : undefined;
 }

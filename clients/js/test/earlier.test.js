@@ -80,7 +80,7 @@ test("a page that was asked for with Anna's token does not reach Ben", async (t)
   await call;
 });
 
-test('an infinite last is refused, because a node would get null and seem too old', async (t) => {
+test('an infinite last is refused, because a node would get null and ignore it', async (t) => {
   const { k } = await stand(t);
   assert.throws(() => k.subscribe('/chat/7', { last: Infinity }), /^TypeError: last is Infinity/);
 });

@@ -20,23 +20,6 @@ test('a record that no longer fits the filter looks different from a deleted one
   assert.deepStrictEqual(got, [{ subject: '/a/1', position: [0, 1, 1], ...gone, left: true }, { subject: '/a/2', position: [0, 1, 2], ...gone }]);
 });
 
-test('an app that subscribes again on a node of an older release is denied again', async (t) => {
-  const { k, accept } = await stand(t);
-  let denied = 0;
-  const subscribe = () => k.subscribe('/a/*', { filter: 'state=open' }).on('denied', (e) => {
-    assert.match(e.message, /^n1 is of an older release without filter/);
-    if (++denied < 5) subscribe();
-  });
-  subscribe();
-  subscribe();
-  for (let i = 0; i < 4; i++) await (await accept()).subbed();
-  const n = await accept();
-  await eventually('all to be denied', () => {
-    for (const { op } of n.conn.ops.items.splice(0)) if (op.op === 'sub') n.say({ op: 'subbed', id: op.id, subject: op.subject, at: [[0, 1, 0]] });
-    return denied === 6;
-  });
-});
-
 test('while no record fits, the vector advances, in the storage too, but not past what a loop has read', async (t) => {
   const { k, accept } = await stand(t);
   const kept = new Map();

@@ -94,7 +94,7 @@ for (const next of ['anna', 'ben']) {
   });
 }
 
-test('new holds of a subject that an older node has refused do not ask again', async (t) => {
+test('new holds of a subject that was a bad request do not ask again', async (t) => {
   const { k, accept } = await stand(t);
   const first = k.hold('/p/anna', 1);
   const node = await accept();

@@ -32,8 +32,7 @@ extension EarlierRecords on Stream<Event> {
 
   /// Whether the key may have records before those that the latest listener and [earlier] have got.
   ///
-  /// It is null until a node has said so, in its answer to `last` or with a page. A node of 0.11.0 says it only with a
-  /// page.
+  /// It is null until a node has said so, in its answer to `last` or with a page.
   bool? get hasEarlier => _listeners.latest?.hasMore;
 
   /// Why the node's search for `last`, or for the latest page of [earlier], had to stop. It is null without a reason.

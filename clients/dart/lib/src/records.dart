@@ -83,9 +83,8 @@ final class Records extends Subscription implements Starter {
       // These reasons name the start of what the cluster serves, so nothing is lost.
       return field == 'last' && const ['start', 'limit'].contains(reason) ? null : '${field}_$reason';
     }
-    if (answer[field] != null) return null;
-    links.settings.warnings.add(subject, 'The node runs an older release, which ignores $field: upgrade it.');
-    return '${field}_unsupported';
+    // A node ignores a time that it cannot read, and says why in a warning.
+    return field == 'since' && answer[field] == null ? 'since_unsupported' : null;
   }
 
   @override

@@ -134,7 +134,7 @@ final class Scrollback implements Rider {
       final (:body, :header, status: _) = answer;
       final next = header('Tidewire-Before');
       if (next == null) {
-        throw const TidewireException('unavailable', 'the node is too old to send earlier records: upgrade it');
+        throw const TidewireException('unavailable', 'Tidewire-Before is missing: let proxies pass that header');
       }
       if (header('Tidewire-Warning') case final text?) _subscription.links.settings.warnings.add(subject, text);
       final records = [...splitArray(body).map(Message.parse)];

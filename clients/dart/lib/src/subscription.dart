@@ -106,11 +106,6 @@ abstract base class Subscription implements Rider, FreshnessListener {
   }
 
   void _accepted(Op answer) {
-    for (final field in const ['state', 'filter']) {
-      if (request()[field] != null && answer[field] != true) {
-        throw TidewireException('connection', 'the node ignores "$field": upgrade it');
-      }
-    }
     at = Cursor.fromJson(answer['at']);
     final gap = _wasRefused ? 'refused' : (answer['recovered'] == false ? '${answer['gap']}' : null);
     _isAccepted = true;

@@ -36,7 +36,7 @@ export class TableNode {
   isDown = false;
   forgotten = 0; // resumes from before this time get the whole state
   losesAnswers = false;
-  knowsWithin = true; // false: as an older release, it sends every change
+  knowsWithin = true; // If false, the node sends every change, also those beyond a list's pages.
   auth = 'none';
   clock; // returns the `now` of welcome. Without it the node is one before 0.4.0
   namesUsers = false; // as nodes do since `authed` has `user`

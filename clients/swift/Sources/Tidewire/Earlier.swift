@@ -29,8 +29,7 @@ extension Records {
 
     /// Whether the key may have records before those that the latest loop and ``earlier(limit:)`` have got.
     ///
-    /// It is nil until a node has said so, in its answer to `last` or with a page. A node of 0.11.0 says it only with a
-    /// page.
+    /// It is nil until a node has said so, in its answer to `last` or with a page.
     public var hasEarlier: Bool? {
         get async { await Engine.answer { $0(latest.scrollback?.hasMore) } }
     }

@@ -176,9 +176,8 @@ final class Reader: Subscriber {
             // These reasons name the start of what the cluster serves, so nothing is lost.
             return field == "last" && ["start", "limit"].contains(reason) ? nil : "\(field)_\(reason)"
         }
-        guard answer[field] == nil else { return nil }
-        subscription?.warn("The node runs an older release, which ignores \(field): upgrade it.")
-        return "\(field)_unsupported"
+        // A node ignores a time that it cannot read, and says why in a warning.
+        return field == "since" && answer[field] == nil ? "since_unsupported" : nil
     }
 
     func received(_ message: Message) { emit(.message(message)) }

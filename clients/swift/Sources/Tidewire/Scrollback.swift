@@ -100,7 +100,7 @@ final class Scrollback: Rider {
 
     private func step(_ records: [Message], _ answer: HTTPAnswer) throws -> Step {
         guard let next = answer.header("Tidewire-Before").flatMap(Cursor.init) else {
-            throw TidewireError(.unavailable, "the node is too old to send earlier records: upgrade it")
+            throw TidewireError(.unavailable, "Tidewire-Before is missing: let proxies pass that header")
         }
         if let text = answer.header("Tidewire-Warning") { subscription.warn(text) }
         let hasMore = answer.header("Tidewire-More") == "true"

@@ -137,11 +137,6 @@ final class Subscription: Rider, Starter {
         id = link.ask(op) { [self] answer in
             guard link === self.link, answer["id"]?.integer == id.map(Int64.init) else { return }
             guard answer.kind == "subbed" else { return failed(answer) }
-            for (field, text) in request where text != nil && ["state", "filter"].contains(field) {
-                if answer.flag(field) != true {
-                    throw TidewireError(.connection, "the node ignores \(field): upgrade it")
-                }
-            }
             at = try Cursor(json: answer["at"])
             let gap = wasRefused ? "refused" : answer.flag("recovered") == false ? answer["gap"]?.string ?? "" : nil
             (isAccepted, wasRefused) = (true, false)

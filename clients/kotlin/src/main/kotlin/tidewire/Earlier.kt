@@ -37,7 +37,7 @@ public suspend fun Flow<Event>.earlier(limit: Int = 100): Earlier {
 
 /**
  * Whether the key may have records before those that the latest collector and [earlier] have got. It is null until a
- * node has said so, in its answer to [Last] or with a page. A node of 0.11.0 says it only with a page.
+ * node has said so, in its answer to [Last] or with a page.
  */
 public val Flow<Event>.hasEarlier: StateFlow<Boolean?> get() = asRecordFlow().latest.hasEarlier
 

@@ -27,7 +27,7 @@ internal class Records(
     private val waiting = AtomicLong()
     private var isOver = false
 
-    // The first `subbed` must confirm this field.
+    // The first `subbed` says how far back this field has reached.
     private var asked = listOf("since", "last").find { resume == null && it in start }
     private var isPutOff = false // A node has refused the subscription or its connection since the last `sub`.
 
@@ -96,9 +96,8 @@ internal class Records(
 
     private fun startGap(field: String, answer: Op): String? {
         answer.text("${field}_limited")?.let { return "${field}_$it".takeUnless(NO_GAPS::contains) }
-        if (field in answer) return null
-        links.settings.warnings.add(subject, "The node runs an older release, which ignores $field: upgrade it.")
-        return "${field}_unsupported"
+        // A node ignores a time that it cannot read, and says why in a warning.
+        return "since_unsupported".takeIf { field == "since" && field !in answer }
     }
 
     override fun onMessage(message: Message, at: Cursor, size: Int) = add(Event.Received(at, message), size)

@@ -94,7 +94,7 @@ internal class Scrollback(
         connection.getPage("history", "subject" to subject, "before" to before, "limit" to limit) { answer ->
             val headers = answer.headers
             val next = headers["Tidewire-Before"]
-                ?: throw TidewireException("unavailable", "the node is too old to send earlier records: upgrade it")
+                ?: throw TidewireException("unavailable", "Tidewire-Before is missing: let proxies pass that header")
             headers.values("Tidewire-Warning").forEach { links.settings.warnings.add(subject, it) }
             val page = Earlier(answer.records(), headers["Tidewire-More"] == "true", headers["Tidewire-Last-Limited"])
             Step(page, Cursor.parse(next))

@@ -74,9 +74,6 @@ internal abstract class Subscription(protected val links: Links, val subject: St
     }
 
     private fun accepted(answer: Op) {
-        for (field in listOf("state", "filter")) {
-            check(field !in request() || answer.flag(field) == true) { "the node ignores \"$field\": upgrade it" }
-        }
         val start = Cursor.of(answer.getValue("at"))
         val gap = if (wasRefused) "refused" else "${answer.text("gap")}".takeIf { answer.flag("recovered") == false }
         at = start
