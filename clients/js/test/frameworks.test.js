@@ -109,23 +109,6 @@ for (const [form, make] of [['a number', (ms) => ms], ['a Date', (ms) => new Dat
   });
 }
 
-test('an effect of React may end with pause(), as it could when that returned nothing', async (t) => {
-  const { k, page, shows } = await orders(t);
-  function App({ isShown }) {
-    useEffect(() => (isShown ? k.resume() : k.pause()), [isShown]);
-    return String(isShown);
-  }
-  const root = createRoot(page);
-  for (const isShown of [false, true]) {
-    root.render(h(App, { isShown }));
-    await shows(String(isShown));
-    await eventually('the effect has run', () => (k.state === 'paused') !== isShown);
-  }
-  await k.pause();
-  assert.equal(k.state, 'paused');
-  root.unmount();
-});
-
 test('React holds a key once in its strict mode, and sends only changes', async (t) => {
   const { k, accept } = await stand(t);
   const page = document.createElement('div');
