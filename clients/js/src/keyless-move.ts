@@ -53,7 +53,6 @@ export class KeylessMove {
   private _isDue = (): boolean => true;
   private _running: Promise<void> | undefined;
   private _failingSince = new Map<string, number>(); // Reading each of these items has failed since this time.
-  private _endedSessions: string[] = []; // This client has deleted these sessions of its user.
 
   /** `moved` is called after a move, before `_run` resolves. */
   constructor(private _to: Items, private _storeKey: string, private _format: number, private _tokens: Tokens, private _moved: () => void) {
@@ -72,12 +71,6 @@ export class KeylessMove {
       for (const key of from._keys.filter((one) => !isOwnerItem(one))) await this._from._delete(key);
       await this._deleteOwner(from);
     });
-    if (!this._endedSessions.length) return;
-    // A tab of an earlier release would go on showing the user's lists, and would store its publishes again.
-    const tabs = new Tabs(KEYLESS, () => {});
-    tabs._join();
-    tabs._broadcast({ logout: this._endedSessions });
-    tabs._leave();
   }
 
   private async _ifOwned(job: (from: Part, to: Part) => Promise<void>): Promise<void> {
@@ -141,9 +134,8 @@ export class KeylessMove {
     return false;
   }
 
-  private async _deleteOwner({ _keys: keys, _owner: owner = {} }: Part): Promise<void> {
+  private async _deleteOwner({ _keys: keys }: Part): Promise<void> {
     const sessions = keys.filter((one) => isOwnerItem(one) && one !== MARKER);
-    if (!isNobody(owner)) this._endedSessions.push(...sessions);
     for (const key of [...sessions, MARKER]) await this._from._delete(key);
   }
 

@@ -24,9 +24,7 @@ export interface OutboxEntry {
   op: string;
   /** The application passed `repeat: false`, so the publish is not retried once it may have been written. */
   once?: boolean;
-  /**
-   * A publish with `once` may have been sent. Only entries without `tried`, and earlier releases, rely on this field.
-   */
+  /** A publish with `once` may have been sent. This field is only read, from stored entries without `tried`. */
   sent?: boolean;
   /**
    * These are the send times of the first and the last attempt that may have been written, by the cluster's clock. If

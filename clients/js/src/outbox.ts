@@ -282,7 +282,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       // A browser may drop the writes of this task, so a queue with an unstored publish does not wait for answers.
       const isDue = previous ? isIn(previous, 'sent') && isIn(p, 'queued') && !p._entry.reply && queue.some((one) => !one._session) : isIn(p, 'preparing');
       const [tried, send] = (c && isDue && this._maySkipStore(p, c, outboxStore) && this._attempt(p, c)) || [];
-      if (send) p._entry = { ...p._entry, sent: p._entry.once, tried };
+      if (send) p._entry = { ...p._entry, tried };
       if (send || (!p._session && !isIn(p, 'ending'))) outboxStore._writeNow(p._key, p._entry);
       if (!send) continue;
       if (previous) previous._isOvertaken = true;
@@ -618,7 +618,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     }
     const [tried, send] = this._attempt(p, c) ?? [];
     if (!send) return true;
-    p._entry = { ...p._entry, sent: p._entry.once, tried };
+    p._entry = { ...p._entry, tried };
     await this._writer._storeOrRemove(p);
     if (isDue()) send();
     return true;

@@ -25,7 +25,7 @@ export interface CursorOwner {
 
 /**
  * Stores one subscription's vector soon after it has changed, or at once with `_flush`. The cursor for scrolling back
- * has an item of its own, so that 0.11.0 can read the vector.
+ * has an item of its own.
  *
  * @internal
  */

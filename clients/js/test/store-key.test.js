@@ -136,22 +136,6 @@ test('a publish that cannot be read blocks the move only for a while, and is kep
   assert.equal(keyless(store.items).size, 0);
 });
 
-test("a logout after the move reaches the user's tabs of an earlier release, but none without a login", async (t) => {
-  const earlierTab = new BroadcastChannel('tidewire//');
-  t.after(() => earlierTab.close());
-  const logouts = [];
-  earlierTab.onmessage = ({ data }) => data.logout && logouts.push(data.logout);
-  const { open } = await device(t);
-  for (const name of [OWNERLESS, OWNED]) {
-    const k = open({ store: memoryStore(itemsOf(name)), storeKey: 'anna', token: jwt('anna') });
-    await eventually('whole', () => k.shows() === WHOLE);
-    await k.logout();
-  }
-  await eventually('a logout', () => logouts.length);
-  const sessions = keysOf(memoryStore(itemsOf(OWNED)), 'session').map((key) => key.replace('tidewire//', ''));
-  assert.deepEqual(logouts, [sessions.sort()]);
-});
-
 test('a full store gives up its lists to move the publishes', async (t) => {
   const store = memoryStore(itemsOf(OWNED));
   const [list] = keysOf(store, 'list');
