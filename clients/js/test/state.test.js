@@ -68,8 +68,6 @@ function sockets(topic, sim, world) {
     inOrder = sim.fifo('frame');
 
     constructor(url) {
-      this.isOld = world.old.has(url);
-      this.filters = !this.isOld && !world.older.has(url);
       world.open.add(this);
       this.inOrder(() => {
         this.readyState = 1;
@@ -96,14 +94,13 @@ function sockets(topic, sim, world) {
         }
         const from = resume && Array.from(ZERO, (_, p) => resume.find(([q]) => q === p)?.[2] ?? 0);
         const isWhole = !from || from.includes(0) || (world.isWild && !pick(3));
-        const at = this.isOld || !state ? from ?? topic.end : isWhole ? ZERO : from;
-        if (!this.filters) filter = undefined;
-        const list = !state || this.isOld ? [] : topic.newest(subject, at, topic.end).filter((r) => !isWhole || (!r.null && fits(filter, r)))
+        const at = !state ? from ?? topic.end : isWhole ? ZERO : from;
+        const list = !state ? [] : topic.newest(subject, at, topic.end).filter((r) => !isWhole || (!r.null && fits(filter, r)))
           .map((r) => (r.null ? { ...r, ts: 0 } : topic.told(r, filter))); // nodes do not know when a key was deleted
-        this.subs.set(subject, { list, state, filter, isWhole, next: this.isOld || !state ? 0 : topic.log.length, at, live: false });
+        this.subs.set(subject, { list, state, filter, isWhole, next: !state ? 0 : topic.log.length, at, live: false });
         this.say({
-          op: 'subbed', id, subject, at: vector(at), ...(state && !this.isOld && { state: true }), ...(filter && { filter: true }),
-          ...(from && (isWhole && state && !this.isOld ? { recovered: false, gap: 'state' } : { recovered: true })),
+          op: 'subbed', id, subject, at: vector(at), ...(state && { state: true }), ...(filter && { filter: true }),
+          ...(from && (isWhole && state ? { recovered: false, gap: 'state' } : { recovered: true })),
         });
       }
     }
@@ -170,7 +167,7 @@ for (const seed of seeds('1-40')) {
     const { pick } = sim;
     const topic = new Topic(pick(200));
     const urls = ['ws://a/ws', 'ws://b/ws', 'ws://c/ws'];
-    const world = { open: new Set(), old: new Set(pick(3) ? [] : urls.slice(0, 2)), older: new Set(pick(3) ? [] : urls.slice(1, 2)), errors: [], isWild: true };
+    const world = { open: new Set(), errors: [], isWild: true };
     const { Tidewire } = new Device(new Network(sim)).open();
     const k = new Tidewire({ nodes: urls, WebSocket: sockets(topic, sim, world), backoffBaseMs: 1, backoffCapMs: 2 });
     const all = [];

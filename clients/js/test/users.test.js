@@ -23,7 +23,7 @@ async function annasStore(node, client, options) {
   return store;
 }
 
-for (const [name, tokenOf, namesUsers] of [['JWTs', jwt, true], ['JWTs and older nodes', jwt, false], ['opaque tokens', (user) => user, true]]) {
+for (const [name, tokenOf, namesUsers] of [['JWTs', jwt, true], ['JWTs and nodes that name nobody', jwt, false], ['opaque tokens', (user) => user, true]]) {
   test(`${name}: with Ben's token Anna's store is untouched, until she is back`, async (t) => {
     const { node, client } = await table(t);
     node.namesUsers = namesUsers;
