@@ -19,24 +19,14 @@ func (c *clock) set(now int64) {
 }
 
 // attempts has the times of the first and the last attempt of a publish that may have been written, in
-// unix milliseconds by the cluster's clock (see docs/protocol.md, "Retries"). A first of 0 is unknown, and
-// then the last is by the device's clock. The zero value says that nothing was written.
+// unix milliseconds by the cluster's clock (see docs/protocol.md, "Retries"). The zero value says that
+// nothing was written.
 type attempts struct{ first, last int64 }
 
 func (a attempts) exist() bool { return a != attempts{} }
 
-// add notes an attempt, and returns the frame with its times. It returns nil if the node could not tell
-// the attempt from a new publish.
+// add notes an attempt, and returns the frame with its times.
 func (a *attempts) add(frame []byte, node clock) []byte {
-	if node.told == 0 {
-		if !a.exist() {
-			a.last = time.Now().UnixMilli()
-		}
-		if a.first != 0 || time.Since(time.UnixMilli(a.last)).Abs() > time.Minute {
-			return nil
-		}
-		return frame
-	}
 	sent := node.told + time.Since(node.at).Milliseconds()
 	frame = fmt.Appendf(slices.Clip(frame[:len(frame)-1]), `,"sent":%d`, sent)
 	if !a.exist() {
@@ -44,8 +34,6 @@ func (a *attempts) add(frame []byte, node clock) []byte {
 		return append(frame, '}')
 	}
 	frame = fmt.Appendf(frame, `,"tried":[%d,%d]}`, a.first, a.last)
-	if a.first != 0 {
-		*a = attempts{min(a.first, sent), max(a.last, sent)}
-	}
+	*a = attempts{min(a.first, sent), max(a.last, sent)}
 	return frame
 }

@@ -146,11 +146,11 @@ app pub a /jobs/7 {"data":1,"mid":"a"}
 app pub b /jobs/7 {"data":2,"mid":"b"}
 n1 accept
 n1 welcome
-n1 > {"op":"pub","id":"$1","subject":"/jobs/7","data":1,"mid":"a"}
+n1 > {"op":"pub","id":"$1","subject":"/jobs/7","data":1,"mid":"a","sent":"$_"}
 app begins close z
 wait 900
 n1 < {"op":"acked","id":"$1","partition":0,"offset":1}
-n1 > {"op":"pub","id":"$2","subject":"/jobs/7","data":2,"mid":"b"}
+n1 > {"op":"pub","id":"$2","subject":"/jobs/7","data":2,"mid":"b","sent":"$_"}
 n1 < {"op":"acked","id":"$2","partition":0,"offset":2}
 a acked {}
 b acked {}

@@ -217,14 +217,12 @@ func (p *publish) send() {
 		p.finish(Acked{}, &Error{Code: CodeOtherUser, Message: "the author of the publish is not logged in any more: use a client for each user"})
 		return
 	}
-	p.before = p.tried
-	frame := p.tried.add(p.frame, n.clock)
-	if frame == nil {
-		p.finish(Acked{}, &Error{Code: CodeUncertain, Message: n.node + " runs an older release, which cannot look for an earlier attempt: upgrade it"})
+	if n.clock.told == 0 {
+		p.finish(Acked{}, &Error{Code: CodeUnavailable, Message: n.node + " is too old to recognise a retry: upgrade it"})
 		return
 	}
-	p.sentOn = n
-	n.sendFrame(p.id, frame, p.answered)
+	p.before, p.sentOn = p.tried, n
+	n.sendFrame(p.id, p.tried.add(p.frame, n.clock), p.answered)
 }
 
 // answered handles the answer. mu is held.

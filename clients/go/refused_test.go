@@ -43,7 +43,7 @@ func TestRefusedListsShareTokens(t *testing.T) {
 			return
 		}
 		defer ws.CloseNow()
-		answer := map[string]any{"op": "welcome", "version": 1}
+		answer := map[string]any{"op": "welcome", "version": 1, "now": 1}
 		for wsjson.Write(r.Context(), ws, answer) == nil {
 			var op map[string]any
 			if wsjson.Read(r.Context(), ws, &op) != nil {

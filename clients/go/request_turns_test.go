@@ -16,7 +16,7 @@ func watchedRequests() string {
 			add("n1 accept\nn1 welcome\n" + `n1 > {"op":"sub","id":"$c","subject":"/r/a/0","state":true}`)
 			add(becomesLive("$c", 0) + `n1 > {"op":"unsub","id":"$_","subject":"/r/a/0"}`)
 		}
-		add(`n1 > {"op":"pub","id":"$p#","subject":"/commands/7","data":1,"mid":"#"}`)
+		add(`n1 > {"op":"pub","id":"$p#","subject":"/commands/7","data":1,"mid":"#","sent":"$_"}`)
 		add(`n1 < {"op":"acked","id":"$p#","partition":0,"offset":#}`)
 		if i < 64 {
 			add(`n1 > {"op":"sub","id":"$s#","subject":"/r/a/#","state":true}` + "\n" + becomesLive("$s#", i) + "wait 10")

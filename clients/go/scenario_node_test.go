@@ -86,7 +86,8 @@ func (r *scenario) node(n *scriptedNode, what, rest string, also []string) error
 	case "asked", "answers":
 		return r.earlierLine(n, what, rest)
 	case "welcome":
-		w := map[string]any{"op": "welcome", "version": 1, "node": n.name, "session": n.name + "-session", "heartbeat_ms": 25000, "max_frame_bytes": 1 << 20, "auth": "none"}
+		w := map[string]any{"op": "welcome", "version": 1, "node": n.name, "session": n.name + "-session", "heartbeat_ms": 25000, "max_frame_bytes": 1 << 20, "auth": "none",
+			"now": time.Now().UnixMilli()}
 		more := map[string]any{}
 		if rest != "" {
 			if err := json.Unmarshal([]byte(rest), &more); err != nil {

@@ -30,7 +30,7 @@ func TestPingsAreAnsweredDuringAnUpload(t *testing.T) {
 		_, err = client.PublishAsync("/photos", tidewire.Message{Value: tidewire.Text(photo)})
 		must(err)
 		conn := <-node.Accepted
-		must(conn.Send(t.Context(), `{"op":"welcome","version":1}`))
+		must(conn.Send(t.Context(), `{"op":"welcome","version":1,"now":1}`))
 
 		time.Sleep(time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -23,7 +23,7 @@ func warnAlways(w http.ResponseWriter, r *http.Request) {
 	send := func(format string, args ...any) {
 		_ = ws.Write(r.Context(), websocket.MessageText, fmt.Appendf(nil, format, args...)) // The next read fails too.
 	}
-	send(`{"op":"welcome","version":1,"node":"n1"}`)
+	send(`{"op":"welcome","version":1,"node":"n1","now":1}`)
 	var op struct {
 		Op, Subject string
 		ID          int

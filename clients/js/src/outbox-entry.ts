@@ -28,8 +28,8 @@ export interface OutboxEntry {
   sent?: boolean;
   /**
    * These are the send times of the first and the last attempt that may have been written, by the cluster's clock. If
-   * the first attempt went to a node older than 0.4.0, they are 0 and the device's time. Null means that there is no
-   * such attempt. Entries from earlier releases lack the field.
+   * the time of the first attempt is unknown, they are 0 and the device's time. Null means that there is no such
+   * attempt. Entries from earlier releases lack the field.
    */
   tried?: Tried;
   /** No attempt starts after this time, in unix milliseconds by the device's clock. */

@@ -32,8 +32,6 @@ export interface OutboxEvents {
 }
 
 const LOGIN_POLL_MS = 5000; // A stored publish checks this often whether the user has logged in.
-// Nodes before 0.4.0 cannot search Kafka for earlier attempts, so they get retries only for this long.
-const OLD_NODE_RETRY_MS = 60_000;
 const TICK_MS = 1000; // The outbox checks this often for expired publishes, and retries a store that has failed.
 const MAX_REPAIR_FAILURES = 3; // One repair stops writing after this many failures.
 // A request that nobody listens for is deleted this long after its deadline, so that such requests cannot fill the
@@ -631,18 +629,16 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _attempt(p: Publish, c: Connection): [Tried, () => void] | void {
     if (isExpired(p)) return this._expire(p);
     if (p._isOvertaken) return this._refuse(p, 'unavailable', 'a later publish was sent, so a retry could change their order');
+    if (c._skew === undefined) return this._refuse(p, 'unavailable', 'the node is too old to recognise a retry: upgrade it');
     const before = p._tried;
-    const isOld = c._skew === undefined;
-    const sent = Date.now() + (c._skew ?? 0);
-    if (before && (p._entry.once || (isOld && (before[0] || Math.abs(sent - before[1]) > OLD_NODE_RETRY_MS)))) {
-      return this._refuse(p, 'unavailable', 'the answer was lost');
-    }
-    const tried = mergeTried(before, [isOld ? 0 : sent, sent]);
+    if (before && p._entry.once) return this._refuse(p, 'unavailable', 'the answer was lost');
+    const sent = Date.now() + c._skew;
+    const tried = mergeTried(before, [sent, sent]);
     return [tried, () => {
       p._triedBefore = before;
       p._tried = tried;
       p._state = 'sent';
-      const more = JSON.stringify({ id: p.id, ...(!isOld && { sent, tried: before ?? undefined }) });
+      const more = JSON.stringify({ id: p.id, sent, tried: before ?? undefined });
       c._send(p, (a) => this._answered(p, a), `${p._entry.op.slice(0, -1)},${more.slice(1)}`);
     }];
   }

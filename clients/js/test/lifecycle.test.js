@@ -40,7 +40,7 @@ function world(t) {
       this.url = url;
       this.isOpen = !w.down.has(url);
       w.sockets.push(this);
-      if (this.isOpen) this.say({ op: 'welcome', version: 1, node: url, session: 's', heartbeat_ms: 600_000, auth: w.auth });
+      if (this.isOpen) this.say({ op: 'welcome', version: 1, node: url, session: 's', heartbeat_ms: 600_000, auth: w.auth, now: Date.now() });
       else this.cut();
     }
 

@@ -12,7 +12,7 @@ const stores = JSON.parse(readFileSync(new URL('support/stores-of-releases.json'
 
 async function cluster(t, claim, namesClaim) {
   const { node, client } = await table(t);
-  Object.assign(node, { namesUsers: true, namesClaim, claim, clock: Date.now });
+  Object.assign(node, { namesUsers: true, namesClaim, claim });
   node.put('/t/anna', 'secret');
   return { node, client };
 }
@@ -29,7 +29,7 @@ async function storeOfThisRelease(client, token) {
 
 for (const [provider, { claim, first, later, other }] of Object.entries(providers)) {
   for (const namesClaim of [true, false]) {
-    const nodes = namesClaim ? 'nodes that name the claim' : 'older nodes';
+    const nodes = namesClaim ? 'nodes that name the claim' : 'nodes that name no claim';
 
     test(`${provider}, ${nodes}: a later token ends no publish and no hold`, async (t) => {
       const { node, client } = await cluster(t, claim, namesClaim);

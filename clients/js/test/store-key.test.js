@@ -24,7 +24,7 @@ const hanging = () => new Promise(() => {});
 // device returns a node that is down, and a function that makes a client whose `shows` says what its screen has.
 async function device(t, store) {
   const { node, client } = await table(t);
-  Object.assign(node, { namesUsers: true, namesClaim: true, clock: Date.now, isDown: true });
+  Object.assign(node, { namesUsers: true, namesClaim: true, isDown: true });
   const open = (options) => {
     const k = client({ store, replies: '/replies/anna', ...options });
     const w = watch(k.list('/t/*'));

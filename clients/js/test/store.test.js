@@ -185,7 +185,7 @@ test('refusals of stored publishes are reported, and a missing token keeps them'
   assert.deepEqual([errors, written(node)], [['m1 forbidden', 'm2 forbidden'], [3]]);
 });
 
-test('a node of an older release gets no late retry, also of what an earlier release has stored', async (t) => {
+test('of the publishes that an earlier release has stored without attempts, only the first of a subject may have been sent', async (t) => {
   const { node, client } = await table(t);
   const store = memoryStore();
   node.losesAnswers = true;
@@ -194,13 +194,12 @@ test('a node of an older release gets no late retry, also of what an earlier rel
   await eventually('sent', () => node.pubs.length === 2);
   await first.close();
   node.losesAnswers = false;
-  for (const key of keysOf(store, 'out').slice(0, 2)) store.items.set(key, JSON.stringify({ op: JSON.parse(store.items.get(key)).op }));
-  const later = Date.now() + 3600_000;
-  t.mock.method(Date, 'now', () => later);
-  const errors = [];
-  client({ store }).on('error', ({ mid, code }) => errors.push(`${mid} ${code}`));
+  for (const key of keysOf(store, 'out')) store.items.set(key, JSON.stringify({ op: JSON.parse(store.items.get(key)).op }));
+  node.pubs.length = 0;
+  client({ store });
   await eventually('empty', () => !keysOf(store, 'out').length);
-  assert.deepEqual([errors.sort(), node.pubs.map((op) => op.data).sort()], [['m1 uncertain', 'm3 uncertain'], [1, 2, 3]]);
+  const [m1, m2, m3] = ['m1', 'm2', 'm3'].map((mid) => node.pubs.find((op) => op.mid === mid).tried);
+  assert.deepEqual([m1[0], m1[1] > 0, m2, m3[0], written(node).sort()], [0, true, undefined, 0, [1, 2, 3]]);
 });
 
 test('a publish whose attempt cannot be stored does not stay in the outbox', async (t) => {

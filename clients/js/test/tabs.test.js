@@ -10,7 +10,6 @@ const valuesOf = (k) => k.pending.map((p) => p.value).join();
 
 async function tabs(t, store = memoryStore()) {
   const { node, client } = await table(t);
-  node.clock = Date.now;
   const open = async (options) => {
     const k = client({ store, storeKey: 'anna', replies: '/replies/anna', ...options });
     await once(k, 'live');

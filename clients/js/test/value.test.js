@@ -38,8 +38,8 @@ test('a value arrives unchanged', async (t) => {
     [{ mid: 'x', op: 'x', text: 'x' }, { data: { mid: 'x', op: 'x', text: 'x' } }],
   ]) {
     void k.publish(`/t/${Math.random()}`, value, { as }).catch(() => {});
-    const { op, id, mid, subject, ...rest } = await n.hear('pub');
-    assert.ok(op && id && mid && subject);
+    const { op, id, mid, subject, sent, ...rest } = await n.hear('pub');
+    assert.ok(op && id && mid && subject && sent);
     assert.deepEqual(rest, want);
   }
 });

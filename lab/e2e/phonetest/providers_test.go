@@ -63,7 +63,7 @@ n3 accept
 n3 welcome
 n3 > {"op":"auth","id":"$4","token":"$_"}
 n3 < {"op":"authed","id":"$4",NAMED}
-n3 > {"op":"pub","id":"$5","subject":"/chat/1","text":"a","mid":"a","sent":"$_"}
+n3 > {"op":"pub","id":"$5","subject":"/chat/1","text":"a","mid":"a","sent":"$_","tried":["$_","$_"]}
 app logout hers
 hers logged_out {"ok":true}
 store lacks

@@ -380,7 +380,8 @@ func (s *scenario) node(name, what, rest string) (err error) {
 	case "answers":
 		n.asked.answer <- s.parse(rest)
 	case "welcome":
-		w := object{"op": "welcome", "version": 1, "node": name, "session": "s", "heartbeat_ms": 300000, "max_frame_bytes": 1 << 20, "auth": "none"}
+		w := object{"op": "welcome", "version": 1, "node": name, "session": "s", "heartbeat_ms": 300000, "max_frame_bytes": 1 << 20, "auth": "none",
+			"now": time.Now().UnixMilli()}
 		maps.Copy(w, s.parse(rest))
 		n.send(s.t.Context(), text(s.vars.fill(w)))
 	case "<":

@@ -130,7 +130,7 @@ enum Stores {
         let entry = try OutboxEntry(JSON(text: #"{"subject":"/t/1","mid":"a","text":"note"}"#), expires: now)
         try outboxStore.save(entry.stored, as: entry.key)
         store.room = store.size
-        _ = entry.attempt(now: now, skew: 0)
+        _ = entry.attempt(sent: now)
         try outboxStore.save(entry.stored, as: entry.key)
         entry.refusal = entry.error(.forbidden, "not you")
         try outboxStore.markRefused(entry.key, as: entry.stored, orAs: entry.storedWithoutMessage)

@@ -356,8 +356,9 @@ final class Outbox implements Rider, ReplyHandler {
     }
     if (!_watches.allow(entry) || _links.starts.mustWait(entry.wait)) return;
     final generation = _connectionGeneration;
-    final op = entry.attempt(clock().millisecondsSinceEpoch, _link.skew);
-    if (op == null) return _refuse(entry, 'uncertain', 'this node cannot look for an earlier attempt: upgrade it');
+    final skew = _link.skew;
+    if (skew == null) return _refuse(entry, 'unavailable', 'the node is too old to recognise a retry: upgrade it');
+    final op = entry.attempt(clock().millisecondsSinceEpoch + skew);
     entry.stage = Stage.storing;
     final isSaved = await _userStore
         .use(() => entry.done.isCompleted ? Future<void>.value() : _outboxStore.save(entry))

@@ -192,18 +192,9 @@ final class OutboxEntry {
   TidewireException failure(String code, String message) =>
       TidewireException(code, message, mid: mid, subject: subject, value: _value);
 
-  /// Records an attempt and returns the op to send. Returns null if the node might not recognise the retry, and so
-  /// could write a duplicate.
-  ///
-  /// [skew] is how far the cluster's clock is ahead of the device's. It is null for a node before 0.4.0, which
-  /// remembers message ids only briefly and does not search Kafka for earlier attempts.
-  Op? attempt(int now, int? skew) {
+  /// Records an attempt and returns the op to send. [sent] is its time by the cluster's clock.
+  Op attempt(int sent) {
     final before = _triedBefore = tried;
-    if (skew == null) {
-      final (first, last) = tried ??= (0, now);
-      return first == 0 && (now - last).abs() < 60000 ? op : null;
-    }
-    final sent = now + skew;
     final (first, last) = before ?? (sent, sent);
     if (first != 0) tried = (min(first, sent), max(last, sent));
     return {...op, 'sent': sent, if (before != null) 'tried': _json(before)};

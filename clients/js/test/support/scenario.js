@@ -242,7 +242,7 @@ class Run {
       notBefore(at, this.step);
     } else if (what === 'welcome') {
       conn.send(JSON.stringify({
-        op: 'welcome', version: 1, node: node.name, session: `${node.name}-session`, heartbeat_ms: 25000, max_frame_bytes: 1048576, auth: 'none',
+        op: 'welcome', version: 1, node: node.name, session: `${node.name}-session`, heartbeat_ms: 25000, max_frame_bytes: 1048576, auth: 'none', now: Date.now(),
         ...JSON.parse(rest || '{}'),
       }));
     } else if (what === 'ping') {

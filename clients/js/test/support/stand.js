@@ -25,7 +25,7 @@ export async function stand(t, options = {}, nodes = 1) {
 export async function accept(node, welcome = {}) {
   const { conn } = await node.accepted.next(`a connection to ${node.name}`);
   const say = (o) => conn.send(JSON.stringify(o));
-  say({ op: 'welcome', version: 1, node: node.name, session: 's', heartbeat_ms: 25000, max_frame_bytes: 1048576, auth: 'none', ...welcome });
+  say({ op: 'welcome', version: 1, node: node.name, session: 's', heartbeat_ms: 25000, max_frame_bytes: 1048576, auth: 'none', now: Date.now(), ...welcome });
   return {
     conn, say,
     hear: async (op) => {

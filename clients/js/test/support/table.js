@@ -38,7 +38,7 @@ export class TableNode {
   losesAnswers = false;
   knowsWithin = true; // If false, the node sends every change, also those beyond a list's pages.
   auth = 'none';
-  clock; // returns the `now` of welcome. Without it the node is one before 0.4.0
+  clock = () => Date.now(); // This function returns the `now` of welcome.
   namesUsers = false; // as nodes do since `authed` has `user`
   claim = 'sub'; // The node takes the user's name from this claim.
   namesClaim = false; // If true, `authed` has `user_claim`.
@@ -190,7 +190,7 @@ export class TableNode {
       return [...subs.values()].some((sub) => sub.due.length);
     };
     this.pace(ws, pump);
-    say({ op: 'welcome', version: 1, node: 'n', session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: this.auth, now: this.clock?.() });
+    say({ op: 'welcome', version: 1, node: 'n', session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: this.auth, now: this.clock() });
     ws.on('message', (frame) => {
       for (const op of String(frame).split('\n').map((line) => JSON.parse(line))) {
         if (op.op === 'pub') this.pubs.push(op);

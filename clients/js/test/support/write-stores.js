@@ -16,7 +16,7 @@ const cases = {
 
 const stores = {};
 for (const [name, options] of Object.entries(cases)) {
-  const node = Object.assign(await new TableNode().start(), { namesUsers: true, namesClaim: true, clock: Date.now });
+  const node = Object.assign(await new TableNode().start(), { namesUsers: true, namesClaim: true });
   node.put('/t/anna', 'secret');
   node.refuse = ({ subject }) => subject === '/t/refused' && { code: 'forbidden' };
   const store = memoryStore();

@@ -393,9 +393,10 @@ final class Outbox: Rider {
             entry.stage = .idle  // The outbox advances again when the permission check or the wait ends.
             return
         }
-        guard let op = entry.attempt(now: Date().milliseconds, skew: link.skew) else {
-            return refuse(entry, .uncertain, "this node cannot look for an earlier attempt: upgrade it")
+        guard let skew = link.skew else {
+            return refuse(entry, .unavailable, "the node is too old to recognise a retry: upgrade it")
         }
+        let op = entry.attempt(sent: Date().milliseconds + skew)
         entry.stage = .storing
         save(entry) { [self, connectionGeneration] error in
             guard connectionGeneration == self.connectionGeneration, entry.stage != .ending else { return }

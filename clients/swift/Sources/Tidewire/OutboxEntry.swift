@@ -185,20 +185,10 @@ final class OutboxEntry {
 
     func has(_ mid: String) -> Bool { self.mid.utf8.elementsEqual(mid.utf8) }
 
-    /// Records an attempt and returns the op to send. Returns nil if the node might not recognise the retry, and so
-    /// could write a duplicate.
-    ///
-    /// `skew` is how far the cluster's clock is ahead of the device's. It is nil for a node before 0.4.0, which
-    /// remembers message ids only briefly and does not search Kafka for earlier attempts.
-    func attempt(now: Int64, skew: Int64?) -> JSON.Fields? {
+    /// Records an attempt and returns the op to send. `sent` is its time by the cluster's clock.
+    func attempt(sent: Int64) -> JSON.Fields {
         let fields = ["op", "subject", "mid", "headers", "ack", "data", "text", "b64"].map { ($0, op[$0]?.text) }
         triedBefore = tried
-        guard let skew else {
-            let (first, last) = tried ?? (0, now)
-            tried = (first, last)
-            return first == 0 && abs(now - last) < 60_000 ? fields : nil
-        }
-        let sent = now + skew
         let (first, last) = tried ?? (sent, sent)
         if first != 0 { tried = (min(first, sent), max(last, sent)) }
         return fields + [("sent", "\(sent)"), ("tried", Self.text(triedBefore))]

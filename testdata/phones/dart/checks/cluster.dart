@@ -51,8 +51,9 @@ final class Cluster implements Transport {
     _log('dial $url');
     await delay();
     if (!isReachable) throw Exception('no network');
+    const limits = {'heartbeat_ms': 300000, 'max_frame_bytes': 9999};
     final socket = ClusterSocket._(this)
-      .._say({'op': 'welcome', 'version': 1, 'heartbeat_ms': 300000, 'max_frame_bytes': 9999, 'auth': 'required'});
+      .._say({'op': 'welcome', 'version': 1, ...limits, 'auth': 'required', 'now': 1000});
     sockets.add(socket);
     return socket;
   }

@@ -71,7 +71,7 @@ final class FakeNode implements Transport {
 final class _Socket implements TextSocket {
   _Socket(this._node) {
     _node.say = _ops.add;
-    _ops.add({'op': 'welcome', 'version': 1, 'heartbeat_ms': 300000, 'max_frame_bytes': 1 << 20});
+    _ops.add({'op': 'welcome', 'version': 1, 'heartbeat_ms': 300000, 'max_frame_bytes': 1 << 20, 'now': 1000});
   }
 
   final FakeNode _node;

@@ -25,7 +25,6 @@ export class OutboxNode extends SimulatedTableNode {
   /** `onWrite` is called with the op and the user of each record that a client writes. */
   constructor(sim, onWrite) {
     super(sim);
-    this.clock = () => sim.unixMs;
     this.refuse = (op, user) => {
       if (op.op === 'sub' && this.active >= this.quota) return { code: 'limit', retry_ms: this.quotaRetryMs };
       if (op.op !== 'pub') return undefined;

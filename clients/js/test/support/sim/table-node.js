@@ -11,6 +11,7 @@ export class SimulatedTableNode extends TableNode {
     super();
     this.sim = sim;
     this.pick = sim.pick;
+    this.clock = () => sim.unixMs;
     this.network = new Network(sim, this);
   }
 

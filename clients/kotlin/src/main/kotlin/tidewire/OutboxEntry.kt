@@ -128,20 +128,9 @@ internal class OutboxEntry(
     fun error(code: String, message: String, cause: Throwable? = null): TidewireException =
         TidewireException(code, message, pending.mid, cause).also { it.publish = pending }
 
-    /**
-     * Records an attempt and returns the op to send. Returns null if the node might not recognise the retry, and so
-     * could write a duplicate.
-     *
-     * [skew] is how far the cluster's clock is ahead of the device's. It is null for a node before 0.4.0, which
-     * remembers message ids only briefly and does not search Kafka for earlier attempts.
-     */
-    fun attempt(now: Long, skew: Long?): Op? {
+    /** Records an attempt and returns the op to send. [sent] is its time by the cluster's clock. */
+    fun attempt(sent: Long): Op {
         triedBefore = tried
-        if (skew == null) {
-            val (first, last) = tried ?: (0L to now).also { tried = it }
-            return pending.op.takeIf { first == 0L && now - last in -60_000..60_000 }
-        }
-        val sent = now + skew
         val (first, last) = tried ?: (sent to sent)
         if (first != 0L) tried = minOf(first, sent) to maxOf(last, sent)
         return pending.op.with("sent" to sent, "tried" to triedBefore?.toList())

@@ -50,8 +50,9 @@ internal class Sender(
             started -= entry // The sender is woken again when the permission check or the wait ends.
             return
         }
-        val op = entry.attempt(settings.platform.now(), connection.skew)
-            ?: return outbox.refuse(entry, "uncertain", "this node cannot look for an earlier attempt: upgrade it")
+        val skew = connection.skew
+            ?: return outbox.refuse(entry, "unavailable", "the node is too old to recognise a retry: upgrade it")
+        val op = entry.attempt(settings.platform.now() + skew)
         if (outboxStore.save(entry).isFailure) {
             entry.undoAttempt()
             return sendAfter(STORE_PAUSE_MS, connection, entry)
