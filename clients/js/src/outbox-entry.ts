@@ -24,14 +24,12 @@ export interface OutboxEntry {
   op: string;
   /** The application passed `repeat: false`, so the publish is not retried once it may have been written. */
   once?: boolean;
-  /**
-   * A publish with `once` may have been sent. Only entries without `tried`, and earlier releases, rely on this field.
-   */
+  /** A publish with `once` may have been sent. This field is only read, from stored entries without `tried`. */
   sent?: boolean;
   /**
    * These are the send times of the first and the last attempt that may have been written, by the cluster's clock. If
-   * the first attempt went to a node older than 0.4.0, they are 0 and the device's time. Null means that there is no
-   * such attempt. Entries from earlier releases lack the field.
+   * the time of the first attempt is unknown, they are 0 and the device's time. Null means that there is no such
+   * attempt. Entries from earlier releases lack the field.
    */
   tried?: Tried;
   /** No attempt starts after this time, in unix milliseconds by the device's clock. */
