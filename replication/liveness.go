@@ -72,7 +72,7 @@ func (n *Node) answerLiveness(_ context.Context, c net.Conn) {
 		}
 		k, err := c.Read(buf)
 		// The peer may be the member that is too old. It then needs the new greeting to refuse this node in turn.
-		if err != nil || own.OldestWire == oldestWire && n.hasTooOldMember() {
+		if err != nil || own.OldestWire == oldestWire && n.rulesOutOldestWire() {
 			return
 		}
 		out = buf[:k]

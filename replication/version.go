@@ -71,20 +71,29 @@ func (n *Node) greeting() greeting {
 			g.Configured++
 		}
 	}
-	if n.hasTooOldMember() {
-		// That member would accept this node for its wire version, and prints no other text of a greeting.
+	if n.rulesOutOldestWire() {
+		// A member that is too old would accept this node for its wire version, and prints no other text of a greeting.
 		g.OldestWire = wireVersion
 		g.Version += " (" + skipAdvice + ")"
 	}
 	return g
 }
 
-// hasTooOldMember reports whether a member of a release before the last one is running.
-func (n *Node) hasTooOldMember() bool {
-	return slices.ContainsFunc(n.members.others(), func(id bridge.NodeID) bool {
+// rulesOutOldestWire reports whether a member of a release before the last one is running, and none has the last
+// release. Both get the same greeting, and a refusal by the last release could cost the cluster its majority.
+func (n *Node) rulesOutOldestWire() (hasTooOld bool) {
+	for _, id := range n.members.others() {
 		r := n.members.route(id)
-		return r != nil && r.hasJustGreeted() && r.greeting().isTooOld()
-	})
+		if r == nil {
+			continue
+		}
+		if g := r.greeting(); g.isTooOld() {
+			hasTooOld = hasTooOld || r.hasJustGreeted()
+		} else if g.Wire == oldestWire {
+			return false
+		}
+	}
+	return hasTooOld
 }
 
 // beforeLastRelease matches the versions before 0.12.0, because nothing else tells their nodes from those of 0.12.0.

@@ -106,9 +106,10 @@ func TestRaftWaitsForTheGreeting(t *testing.T) {
 
 // A node of 0.11.0 speaks the wire version of 0.12.0, so it refuses this node only if the greeting rules that out.
 func TestMemberThatIsTooOldIsMadeToRefuseThisNode(t *testing.T) {
-	c := newCluster(t, 2, 1)
+	c := newCluster(t, 3, 1)
 	c.waitLeader(0)
 	c.stop(1, 0)
+	c.stop(2, 0)
 	greet := func() (net.Conn, greeting) {
 		d := dialer{conns: newConnSet()}
 		conn, err := d.dial(t.Context(), c.peers[0].ID, c.peers[0].Addr, preface{kind: kindLiveness})
@@ -147,6 +148,14 @@ func TestMemberThatIsTooOldIsMadeToRefuseThisNode(t *testing.T) {
 	way.mu.Unlock()
 	if _, g := greet(); g.OldestWire != oldestWire {
 		t.Errorf("the greeting rules out the last release after the old member has stopped: %+v", g)
+	}
+
+	last := old
+	last.Version = "v0.12.0"
+	c.nodes[0].members.route(c.peers[2].ID).setGreeting(last, nil)
+	way.setGreeting(old, ErrIncompatible)
+	if _, g := greet(); g.OldestWire != oldestWire {
+		t.Errorf("the greeting rules out a member of the last release: %+v", g)
 	}
 }
 

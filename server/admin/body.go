@@ -12,7 +12,8 @@ import (
 // because a request that is understood in part may do what its sender did not want.
 func readStrict(w http.ResponseWriter, r *http.Request, limit int64, to any) error {
 	return json.UnmarshalRead(http.MaxBytesReader(w, r.Body, limit), to,
-		json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true), json.WithUnmarshalers(exactNumbers))
+		json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true),
+		json.WithUnmarshalers(exactNumbers))
 }
 
 // exactNumbers keeps the digits of a number in a field of type any, because a float64 would round a user's id.

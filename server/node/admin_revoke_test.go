@@ -84,6 +84,7 @@ func TestRevokeRequests(t *testing.T) {
 		"both":                    {`{"subject":"a","token_id":"b"}`, nil, 400, "want either"},
 		"a fraction":              {`{"subject":42.0}`, nil, 400, "a string or an integer"},
 		"a misspelt member":       {`{"subject":"a","expire":1}`, nil, 400, `unknown object member name "expire"`},
+		"a member in other words": {`{"token-id":"a"}`, nil, 400, `unknown object member name "token-id"`},
 		"a repeated member":       {`{"subject":"a","subject":"b"}`, nil, 400, "duplicate"},
 		"two objects":             {`{"subject":"a"}{"subject":"b"}`, nil, 400, "after top-level value"},
 		"a subject that is long":  {`{"subject":"` + strings.Repeat("x", 257) + `"}`, nil, 400, "257 bytes"},
