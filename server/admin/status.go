@@ -31,9 +31,18 @@ func (a *API) statusHandler(hidden *fields.Projections) http.Handler {
 		case q.Get("cluster") == "true":
 			writeJSON(w, cluster(r.Context()))
 		default:
-			writeJSON(w, redact(hidden, a.Status()))
+			writeJSON(w, withWarnings(redact(hidden, a.Status())))
 		}
 	})
+}
+
+// withWarnings gives a status the member warnings even if there are none, so that a script which reads that list does not
+// fail when the last warning ends.
+func withWarnings(s bridge.NodeStatus) any {
+	return struct {
+		bridge.NodeStatus
+		Warnings []port.TopicWarning `json:"warnings"`
+	}{s, append([]port.TopicWarning{}, s.Warnings...)}
 }
 
 // warningsWithoutFields are the keys of the warnings that never name a field. Any other one might.

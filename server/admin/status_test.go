@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -18,6 +20,15 @@ func TestReadTokenKeepsWarningsThatNameNoField(t *testing.T) {
 		got := redact(fields.NewProjections(map[string]*fields.List{"orders": shown}, nil, nil), status).Warnings[0].Message
 		if (got == "details") != isKept {
 			t.Errorf("the warning with the key %q says %q", key, got)
+		}
+	}
+}
+
+func TestStatusHasItsWarningsEvenWithoutAny(t *testing.T) {
+	for want, warnings := range map[string][]port.TopicWarning{`"warnings":[]`: nil, `"warnings":[{`: {{Topic: "orders"}}} {
+		text, err := json.Marshal(withWarnings(bridge.NodeStatus{Node: "n1", Warnings: warnings}))
+		if err != nil || !strings.Contains(string(text), want) || !strings.Contains(string(text), `"n1"`) {
+			t.Errorf("the status lacks %s or its node: %s, %v", want, text, err)
 		}
 	}
 }
