@@ -25,7 +25,7 @@ func TestStatusWarnsOfAnotherPartitioner(t *testing.T) {
 			c.waitIngested("orders")
 			time.Sleep(time.Second) // the node looks at the keys after it has taken the records in
 			_, body := c.nodes[0].ask("/status")
-			if warns := strings.Contains(body, `"warnings"`); warns == librdkafka || warns && !strings.Contains(body, "TIDEWIRE_KAFKA_PARTITIONER=librdkafka") {
+			if warns := !strings.Contains(body, `"warnings": []`); warns == librdkafka || warns && !strings.Contains(body, "TIDEWIRE_KAFKA_PARTITIONER=librdkafka") {
 				t.Errorf("with librdkafka %v: %s", librdkafka, body)
 			}
 		})

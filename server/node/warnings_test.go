@@ -68,7 +68,7 @@ func withWarnings(t *testing.T, settings map[string]string, mapped bool, test fu
 			if err := json.Unmarshal([]byte(status), &parsed); err != nil {
 				t.Fatal(err)
 			}
-			if strings.Contains(status, `"warnings"`) != now || strings.Contains(fmt.Sprint(parsed.Warnings), text) != now || counted != now || log.Count(text) != logged {
+			if (len(parsed.Warnings) > 0) != now || strings.Contains(fmt.Sprint(parsed.Warnings), text) != now || counted != now || log.Count(text) != logged {
 				t.Errorf("want %q: %v, logged %d times; counted %v\n%s\n%s", text, now, logged, counted, status, log)
 			}
 		}, func(path, text string) {

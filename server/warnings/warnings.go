@@ -44,11 +44,12 @@ type Watcher struct {
 
 	ruleTables ruleTables
 	lists      atomic.Pointer[[]port.TopicWarning] // Only Run writes it.
+	logOnly    atomic.Pointer[[]port.TopicWarning] // Run writes here the warnings that it only logs.
 }
 
 // Collectors returns the metrics of the warnings.
 func (w *Watcher) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{warningsMetric(w.OfTopics), unlistedMetric(w.Bridge.Unlisted), kafkaFailingMetric{w.Client}}
+	return []prometheus.Collector{warningsMetric{w}, unlistedMetric(w.Bridge.Unlisted), kafkaFailingMetric{w.Client}}
 }
 
 // OfTopics returns, sorted, what is probably not as the operator wants it.
@@ -91,6 +92,7 @@ func (w *Watcher) Run(ctx context.Context) {
 					}
 				}
 				expiring, logOnly = now, nowLogOnly
+				w.logOnly.Store(&nowLogOnly)
 			}
 		}
 		var empty []port.TopicWarning
@@ -125,16 +127,21 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// warningsMetric counts the warnings of each topic.
-type warningsMetric func() []port.TopicWarning
+// warningsMetric counts the warnings of each topic. A topic whose warning is only logged has 0, which raises no alert.
+type warningsMetric struct{ watcher *Watcher }
 
 var warningsDesc = prometheus.NewDesc("tidewire_topic_warnings", "Warnings about a topic in this node's status.", []string{"topic"}, nil)
 
 func (warningsMetric) Describe(ch chan<- *prometheus.Desc) { ch <- warningsDesc }
 
-func (warnings warningsMetric) Collect(ch chan<- prometheus.Metric) {
+func (m warningsMetric) Collect(ch chan<- prometheus.Metric) {
 	counts := map[string]float64{}
-	for _, warning := range warnings() {
+	if logOnly := m.watcher.logOnly.Load(); logOnly != nil {
+		for _, w := range *logOnly {
+			counts[w.Topic] = 0
+		}
+	}
+	for _, warning := range m.watcher.OfTopics() {
 		counts[warning.Topic]++
 	}
 	for topic, count := range counts {
