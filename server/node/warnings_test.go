@@ -149,6 +149,9 @@ func TestWarnsOfTableThatExpires(t *testing.T) {
 			withWarnings(t, map[string]string{"cleanup.policy": "delete", "retention.ms": "604800000"}, c.mapped, func(n warnedNode) {
 				n.expect("orders", "(retention.ms=604800000): set cleanup.policy=compact", c.isLasting, 1)
 				n.expect("orders", "Compaction deletes all but the newest record of each key, so since, last", c.isLasting, 1)
+				if !c.isLasting {
+					n.has("/metrics", `tidewire_topic_warnings{topic="orders"}0`)
+				}
 			}, c.change)
 		})
 	}
