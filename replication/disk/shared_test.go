@@ -291,7 +291,8 @@ func TestFormatChangesSurviveEveryStep(t *testing.T) {
 	}
 }
 
-// Releases have left folders of all four formats. The even ones stand for a crash, after which the logs need the journal.
+// Releases have left folders of all four formats. The even ones stand for a crash, after which the logs need the
+// journal.
 func TestEveryFormatOpens(t *testing.T) {
 	m := newMachine(t.TempDir(), 1)
 	p, err := startProcess(m, 64<<10)

@@ -36,8 +36,8 @@ func (a *API) statusHandler(hidden *fields.Projections) http.Handler {
 	})
 }
 
-// withWarnings gives a status the member warnings even if there are none, so that a script which reads that list does not
-// fail when the last warning ends.
+// withWarnings gives a status the member warnings even if there are none, so that a script which reads that list does
+// not fail when the last warning ends.
 func withWarnings(s bridge.NodeStatus) any {
 	return struct {
 		bridge.NodeStatus

@@ -7,8 +7,8 @@ import (
 )
 
 // ChecksAuthors reports whether the records of a topic in Kafka lose an author that was copied from another record.
-// That is so if apps publish to the topic, and a projection or a mapping uses the author. In other topics, only a backend
-// can have written the header, which may pass on a user on purpose.
+// That is so if apps publish to the topic, and a projection or a mapping uses the author. In other topics, only a
+// backend can have written the header, which may pass on a user on purpose.
 func (c *Config) ChecksAuthors(topic string) bool {
 	showsAuthor := func(name string) bool {
 		list := c.Fields.Of(name)

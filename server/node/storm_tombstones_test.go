@@ -67,8 +67,8 @@ func (c *sleeper) wake(t *testing.T, addr string, records int, tombstones *int) 
 	return false, hadGap
 }
 
-// Rows come, move and go while clients of keys and patterns sleep beyond the cache. Kafka compacts, and the voter loses its
-// disk. Each client ends with the true rows, or has had a gap. It gets a gap only if a state was built from a
+// Rows come, move and go while clients of keys and patterns sleep beyond the cache. Kafka compacts, and the voter loses
+// its disk. Each client ends with the true rows, or has had a gap. It gets a gap only if a state was built from a
 // compacted log during its sleep, and never for a key whose row exists.
 func TestStormOfTombstones(t *testing.T) {
 	t.Parallel()

@@ -95,8 +95,8 @@ func describeRecords(msgs []*frame) (all []string) {
 	return all
 }
 
-// Kafka lacks the tombstones of a mapping, so a client that resumed from before the cache was told that it had recovered,
-// and kept its deleted rows. It must get what a client got that stayed connected.
+// Kafka lacks the tombstones of a mapping, so a client that resumed from before the cache was told that it had
+// recovered, and kept its deleted rows. It must get what a client got that stayed connected.
 func TestAResumeGetsTheTombstonesOfAMapping(t *testing.T) {
 	t.Parallel()
 	// The larger case has more keys than one query goes through, and more tombstones than one answer has.

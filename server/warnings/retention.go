@@ -13,8 +13,8 @@ import (
 
 // This file warns of tables that lose rows to Kafka's retention. A row that nobody writes again is deleted
 // with its last record, also under the policy compact,delete. That is wanted in a topic such as that of
-// replies, so a compacted topic is reported only if a rule or a mapping with state depends on it. It is also wanted in a
-// topic of measurements, whose older records apps read. An operator says so by naming that topic in TIDEWIRE_STATE.
+// replies, so a compacted topic is reported only if a rule or a mapping with state depends on it. It is also wanted in
+// a topic of measurements, whose older records apps read. An operator says so by naming that topic in TIDEWIRE_STATE.
 
 // ruleSources returns the topics in Kafka whose rows give permissions, directly or through a mapping.
 func ruleSources(cfg *config.Config) []string {
@@ -65,8 +65,8 @@ func (w *Watcher) watchedTables() []string {
 	return slices.Compact(topics)
 }
 
-// expiringTables returns the warnings about the watchedTables. Those in logOnly are about topics that the operator keeps
-// uncompacted on purpose, so they raise no alert.
+// expiringTables returns the warnings about the watchedTables. Those in logOnly are about topics that the operator
+// keeps uncompacted on purpose, so they raise no alert.
 func (w *Watcher) expiringTables(ctx context.Context, topics []string) (lasting, logOnly []port.TopicWarning, err error) {
 	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
 	defer cancel()
