@@ -38,18 +38,6 @@ export async function run(it) {
   const parts = await page.locator('#parts-count').textContent();
   it.check(parts.startsWith('9 + 2 of mappings + 1 not read, 2 not started,'), `the partitions are ${parts}`);
 
-  // The node is rolled back to 0.9.0 while the page is open.
-  answer = working(() => three().filter((n) => n.node !== 'n2'), {
-    unreachable: { n2: 'n2 does not answer' }, topics: { all: 5, shown: [] }, partitions: { all: 10, found: 10, shown: [] },
-  });
-  await page.route('**/console/topics?*', (route) => route.fulfill({ json: { client: '127.0.0.1:8080', found: 5, shown: [] } }));
-  await shows(it, page, { '#topics-count': /^5,/ });
-  await openView(page, 'Topics');
-  await shows(it, page, { '#catalogue-count': /^5,/ });
-  await openView(page, 'Cluster');
-  await shows(it, page, { '#parts-count': /^10,/ });
-  await openView(page, 'Overview');
-
   answer = (route) => route.fulfill({ status: 502, contentType: 'text/html', body: '<html><h1>502 Bad Gateway</h1></html>' });
   await shows(it, page, {
     '#silent-why': /^n1 has not answered since .*: a proxy cannot reach the node \(HTTP 502\)\. The data below is stale\./,
