@@ -1,6 +1,6 @@
 // Faked answers give the console what a cluster on one machine does not: proxies, hanging requests, hostile peers,
 // and mean ages that are lower at the apps than at the nodes.
-import { openView, shows } from './consolelib.mjs';
+import { shows } from './consolelib.mjs';
 
 /** @param {import('./lib.mjs').It} it */
 export async function run(it) {
