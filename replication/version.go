@@ -23,6 +23,9 @@ import (
 //
 // A node runs only beside those of its own release and the two next to it, so that no code has to serve older ones.
 // Each release therefore has a wire version of its own. Releases 0.6.0 to 0.12.0 all have version 9.
+//
+// A build skips operations that it does not know, and would reach another state. So a release that writes a new kind of
+// operation must not do so beside the release before it.
 const (
 	wireVersion = 10
 	// oldestWire is the oldest version that is compatible with this build.
