@@ -47,6 +47,7 @@ type (
 	Record                = port.Record
 	RejectedError         = port.RejectedError
 	ReplayRange           = port.ReplayRange
+	FetchOptions          = port.FetchOptions
 	Replayed              = port.Replayed
 	ReplayedRecord        = port.ReplayedRecord
 	Replayer              = port.Replayer

@@ -21,7 +21,7 @@ func TestGapPrecedesEachRecordThatFollowsAMissedOne(t *testing.T) {
 		n := r.AddNode(t, k, "n1", WithSchemaKeys(NewSchemaRegistry()))
 		leadOrders(n)
 		var replayed []string
-		err := n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+		err := n.Replay(Context(t), Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 			if run.Gap != "" {
 				replayed = append(replayed, fmt.Sprint("gap", run.At.Seqno))
 			}

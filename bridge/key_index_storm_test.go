@@ -301,7 +301,7 @@ func (s *keyStorm) compare(n *Node, tp bridge.TopicPartition, from bridge.Offset
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
-	err := n.Replay(ctx, tp, from, 0, nil, func(run bridge.Replayed) error {
+	err := n.Replay(ctx, tp, from, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 		for _, r := range run.Records {
 			if matches(r.Key) && r.Pos.After(at) && !r.Pos.After(c.AtEnd) && !isCandidate(r.Pos) {
 				s.t.Errorf("%s, %s: a reader skips %q at offset %d, %v: %+v", n.ID, tp.Topic, r.Key, r.Offset, r.Pos, c)

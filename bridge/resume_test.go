@@ -196,7 +196,7 @@ func TestReplayNeverAheadOfTheLedger(t *testing.T) {
 	ctx, cancel := context.WithCancel(Context(t))
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		err := n.Replay(ctx, Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+		err := n.Replay(ctx, Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 			ledger := n.Next(Orders0)
 			mu.Lock()
 			defer mu.Unlock()
@@ -241,7 +241,7 @@ func TestReplayCountsEachFetchOnce(t *testing.T) {
 	n.Depose()
 	k.Write(Orders0, "", "c") // in the same fetch as the others, but committed later
 	var got []int
-	err := n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+	err := n.Replay(Context(t), Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 		if got = append(got, run.Fetched); len(got) == 1 {
 			n.TakeLead()
 		}
@@ -265,7 +265,7 @@ func TestReplayEndsWhenKafkaTruncates(t *testing.T) {
 	emitted := make(chan string, 20)
 	ended := make(chan error)
 	go func() {
-		ended <- n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+		ended <- n.Replay(Context(t), Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 			for _, rec := range run.Records {
 				emitted <- string(rec.Value)
 			}
@@ -291,7 +291,7 @@ func TestReplayEndsWhenKafkaTruncates(t *testing.T) {
 	if len(emitted) > 0 {
 		t.Errorf("%q shown after the truncation", <-emitted)
 	}
-	if err := n.Replay(Context(t), bridge.TopicPartition{Topic: "orders", Partition: 9}, 0, 0, nil, nil); !errors.As(err, &ue) {
+	if err := n.Replay(Context(t), bridge.TopicPartition{Topic: "orders", Partition: 9}, 0, bridge.FetchOptions{}, nil); !errors.As(err, &ue) {
 		t.Errorf("partition not read: %v", err)
 	}
 }
@@ -306,7 +306,7 @@ func TestReplayEndsWhenTheLedgerIsReset(t *testing.T) {
 	waiting := make(chan struct{}, 20)
 	ended := make(chan error)
 	go func() {
-		ended <- n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+		ended <- n.Replay(Context(t), Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 			if run.At == At(1, 2) {
 				waiting <- struct{}{}
 			}

@@ -1,7 +1,6 @@
 package kafkaio
 
 import (
-	"context"
 	"math"
 	"sync"
 	"time"
@@ -24,9 +23,6 @@ const (
 // A throttle does not say whether the quota is of bytes or of request time, so a fetch must be within only one of the
 // two rates, of fetches and of bytes. If the other one matters, the next throttle comes soon, and corrects that.
 type fetchPacer struct {
-	// turn has one slot. The fetch that holds it waits for its time, so fetches start in the order of their arrival.
-	turn chan struct{}
-
 	mu       sync.Mutex
 	served   [quotaSeconds]servedSecond
 	pauseEnd time.Time // The last throttle ends then.
@@ -61,27 +57,6 @@ type servedSecond struct{ second, fetches, bytes int64 }
 type pacedFetch struct {
 	maxBytes int
 	expected int // The pacer has counted so many bytes for it.
-}
-
-func newFetchPacer() *fetchPacer { return &fetchPacer{turn: make(chan struct{}, 1)} }
-
-// wait returns when a fetch with a limit of bytes may start, or with the error of ctx.
-func (p *fetchPacer) wait(ctx context.Context, maxBytes int) (pacedFetch, error) {
-	select {
-	case p.turn <- struct{}{}:
-	case <-ctx.Done():
-		return pacedFetch{}, ctx.Err()
-	}
-	defer func() { <-p.turn }()
-	for { // A throttle may come during the sleep.
-		f, left := p.tryStart(maxBytes)
-		if left <= 0 {
-			return f, ctx.Err()
-		}
-		if err := mono.Sleep(ctx, left); err != nil {
-			return f, err
-		}
-	}
 }
 
 // tryStart returns how long the next fetch must still wait. If that is not positive, the fetch counts as started.

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 )
@@ -97,6 +98,24 @@ func TestReplaysLeaveTheQuotaToTheFeed(t *testing.T) {
 	})
 }
 
+// A pacedBroker has a pacer behind a broker's queue, as a Replayer has.
+type pacedBroker struct {
+	fetchPacer
+	queues *fetchqueue.Scheduler
+}
+
+func newPacedBroker() *pacedBroker { return &pacedBroker{queues: fetchqueue.New()} }
+
+func (p *pacedBroker) wait(ctx context.Context, maxBytes int) (f pacedFetch, err error) {
+	ticket := p.queues.NewInternalTicket()
+	defer ticket.End()
+	err = ticket.Start(ctx, fetchqueue.Fetch{Broker: "paced", Pace: func() (pause time.Duration) {
+		f, pause = p.tryStart(maxBytes)
+		return pause
+	}})
+	return f, err
+}
+
 // After a throttle, fetches go on at half of what was served: by their number or by their bytes, whichever allows more.
 func TestPacerCountsFetchesOrBytes(t *testing.T) {
 	const large, small, seconds = 1 << 20, 16 << 10, 5
@@ -109,7 +128,7 @@ func TestPacerCountsFetchesOrBytes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := newFetchPacer()
+				p := newPacedBroker()
 				for range c.served {
 					p.answered(pacedFetch{maxBytes: large}, c.servedSize, 0)
 				}
@@ -142,7 +161,7 @@ func TestAMixOfFetchesLeavesEitherQuotaToTheFeed(t *testing.T) {
 				var mu sync.Mutex
 				var used, total time.Duration // The quota allows one second of costs in each second.
 				excess := func() time.Duration { return max(0, used-quotaSeconds*time.Second) }
-				p := newFetchPacer()
+				p := newPacedBroker()
 				fetch := func(ctx context.Context, maxBytes, size int) {
 					for f, err := p.wait(ctx, maxBytes); err == nil; f, err = p.wait(ctx, maxBytes) {
 						time.Sleep(2 * time.Millisecond)
@@ -164,7 +183,7 @@ func TestAMixOfFetchesLeavesEitherQuotaToTheFeed(t *testing.T) {
 					}
 				}
 				var readers sync.WaitGroup
-				for i := range 1 + maxIndexedFetches {
+				for i := range 1 + fetchqueue.MaxWidth {
 					readers.Go(func() {
 						maxBytes, size := 1, small
 						if i == 0 {
@@ -199,7 +218,7 @@ func TestAMixOfFetchesLeavesEitherQuotaToTheFeed(t *testing.T) {
 // Small fetches use up the rate of fetches, and a large one that of bytes. The next must still start within a second.
 func TestPacerAllowsAFetchEachSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newFetchPacer()
+		p := newPacedBroker()
 		for range 22 {
 			p.answered(pacedFetch{}, 100_000, 0)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/refusals"
@@ -109,9 +110,11 @@ type Config struct {
 	Refusals *refusals.Tracker
 
 	// CPU limits the CPU that clients use together. Auth should take its permits from the same. Default: a new one.
-	CPU    *sched.Scheduler
-	Limits limits.Limits
-	Shards int // workers that write to sockets, default GOMAXPROCS
+	CPU *sched.Scheduler
+	// Fetches has the brokers' queues in which the Backend's replays wait. The Server sets their limits. Default: new ones.
+	Fetches *fetchqueue.Scheduler
+	Limits  limits.Limits
+	Shards  int // workers that write to sockets, default GOMAXPROCS
 
 	ReadyTimeout time.Duration // how long a sub waits until the cache is filled, default 10 s
 	CloseTimeout time.Duration // from the close frame to the end of the connection, default 5 s
@@ -131,6 +134,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.CPU == nil {
 		c.CPU = sched.New()
+	}
+	if c.Fetches == nil {
+		c.Fetches = fetchqueue.New()
 	}
 	c.Heartbeat = cmp.Or(c.Heartbeat, 25*time.Second)
 	c.ReadyTimeout = cmp.Or(c.ReadyTimeout, 10*time.Second)
@@ -213,7 +219,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Tables != nil {
 		srv.removals = new(removals.Log)
 	}
-	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.cpu, srv.log), limits.NewCrew()
+	srv.limits, srv.crew = limits.New(&srv.cfg.Limits, srv.cpu, srv.cfg.Fetches, srv.log), limits.NewCrew()
 	srv.users = &rights.Users{Limits: srv.limits}
 	srv.guard = &rights.Guard{Auth: cfg.Auth, Anonymous: cfg.Anonymous, Revoked: cfg.Revoked, Decider: srv.cfg.Decider, Tables: cfg.Tables, Log: srv.log}
 	srv.metrics = newMetrics()

@@ -14,6 +14,7 @@ const (
 	ProblemUncommitted ProblemKind = "uncommitted" // Raft does not commit the fetched records.
 	ProblemUnread      ProblemKind = "unread"      // No node tries to fetch a partition.
 	ProblemOperation   ProblemKind = "operation"   // An operation against Kafka keeps failing. The key is its name.
+	ProblemSlowBroker  ProblemKind = "slow_broker" // A broker cannot serve all who read older records. The key is its address.
 	ProblemQuota       ProblemKind = "quota"       // Kafka throttles the node.
 	ProblemPermissions ProblemKind = "permissions" // A permission table is stale or unavailable.
 	ProblemMemory      ProblemKind = "memory"      // The indexes lack memory.

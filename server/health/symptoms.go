@@ -163,6 +163,9 @@ func describe(s symptom) Problem {
 	case port.ProblemQuota:
 		return Problem{Level: Notice, Stage: Kafka, Title: "Kafka's quota throttles the nodes",
 			Effect: "Clients catch up more slowly. If replays are not the cause, live records and publishes are late too."}
+	case port.ProblemSlowBroker:
+		return Problem{Level: Notice, Stage: Kafka, Title: "Broker " + s.Key + " limits the readers of older records",
+			Effect: "Clients that catch up on its partitions wait, and some that ask for the last records are told to retry."}
 	case port.ProblemPermissions:
 		return Problem{Level: Degraded, Stage: Apps, Title: "Rules that depend on " + s.Topic + " deny clients",
 			Remedy: "Check that the topic exists, has a state, and has no lag. The rules then work again by themselves."}

@@ -142,6 +142,7 @@ func (n *Node) buildOffsets() error {
 
 func (n *Node) buildReplayer() error {
 	n.replayer = kafkaio.NewReplayer(n.client, n.topics, n.offsets)
+	n.metrics.registry.MustRegister(fetchQueueMetrics{n.replayer.Queues()})
 	return nil
 }
 
@@ -167,7 +168,7 @@ func (n *Node) buildBridge() error {
 		SkipsSurplus: func() bool { return n.kafkaGate.Report().Binding.SkipsSurplus },
 		StateDir:     n.inDataDir("state"), StateDiskBytes: cfg.StateDiskBytes, Restarted: disk.FolderOf(cfg.DataDir) != "",
 		Start: cfg.Start, AnyPartitioner: cfg.AnyPartition, Librdkafka: cfg.Librdkafka, Arriving: n.arriving, Presence: cfg.Presence,
-		KeyIndexDir: n.inDataDir("key-index"), KeyIndexBytes: cfg.KeyIndexBytes, NoKeyIndex: cfg.NoKeyIndex, ReplayBytes: cfg.Limits.ReplayBytes,
+		KeyIndexDir: n.inDataDir("key-index"), KeyIndexBytes: cfg.KeyIndexBytes, NoKeyIndex: cfg.NoKeyIndex,
 		KeyIndexFileEntries: cfg.KeyIndexFileEntries, MaxSince: cfg.Limits.Since, Metrics: n.metrics, Log: n.component("bridge"),
 	})
 	if err != nil {
@@ -354,7 +355,7 @@ func (n *Node) buildEdge() error {
 		Compression: cfg.Compression, Uncompressed: cfg.NeverCompressed, Centrifuge: cfg.Centrifuge, NoFlowControl: cfg.NoFlowControl,
 		Auth: tokens, Anonymous: cfg.Anonymous, Revoked: n.isRevoked, Tables: tables, Decider: decider,
 		Audit: n.audit, Presence: n.presence, Tracer: tracer, Logger: cfg.Log, Registerer: n.metrics.registry,
-		Refusals: &n.refusals.Tracker, CPU: n.cpu,
+		Refusals: &n.refusals.Tracker, CPU: n.cpu, Fetches: n.replayer.Queues(),
 	})
 	if err != nil {
 		return err

@@ -78,7 +78,7 @@ func TestAReplayThatMaxSinceOvertakesGetsAGap(t *testing.T) {
 		ch.writeKey(30, 50, 0, func(int) int32 { return 0 })
 		c := startCluster(t, ch.aKafka, 1, "t", func(cfg *config.Config) { cfg.Limits.Since = time.Hour })
 		var first bridge.Replayed
-		err := c.nodes[0].node.bridge.Replay(t.Context(), bridge.TopicPartition{Topic: "t"}, 0, 0, nil, func(run bridge.Replayed) error {
+		err := c.nodes[0].node.bridge.Replay(t.Context(), bridge.TopicPartition{Topic: "t"}, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 			first = run
 			return bridge.ErrStop
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/tidewire/tidewire/replication"
 	"github.com/tidewire/tidewire/server/console"
 	"github.com/tidewire/tidewire/server/health"
+	"github.com/tidewire/tidewire/server/warnings"
 )
 
 // Status returns this node's own status.
@@ -63,7 +64,7 @@ func (n *Node) Status() bridge.NodeStatus {
 		s.Cache.Indexes = n.bridge.IndexMemory()
 		absent := n.topics.Absent() // An absent topic becomes a missing one, so the other order could miss it.
 		s.NotServed = slices.Concat(n.topics.Missing(), stuck)
-		s.Warnings = slices.Concat(absent, n.warnings.OfKafka(), n.quota.Warnings(), n.warnings.OfTopics(), n.refusals.Warnings(), n.userless.Warnings())
+		s.Warnings = slices.Concat(absent, n.warnings.OfKafka(), n.quota.Warnings(), warnings.OfBrokers(n.replayer.Queues().Brokers()), n.warnings.OfTopics(), n.refusals.Warnings(), n.userless.Warnings())
 		s.Differs = n.survey.Result().Differs
 		s.Unlisted = n.bridge.Unlisted()
 	}

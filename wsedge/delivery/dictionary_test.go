@@ -21,6 +21,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/race"
@@ -99,7 +100,7 @@ func newFair(t *testing.T, seed uint64) *fair {
 	given.SetDefaults(1 << 20)
 	m.store = cache.NewStore(cache.Config{Budget: 64 << 10, SegmentBytes: 4 << 10})
 	m.svc = New(Config{
-		Backend: m, Cache: m.store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew(),
+		Backend: m, Cache: m.store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), fetchqueue.New(), zerolog.Nop()), Crew: limits.NewCrew(),
 		Log: zerolog.Nop(), Shards: len(m.workers), CloseTimeout: time.Second, StallTimeout: time.Hour,
 		Latency: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "x"}), Resumes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "y"}, []string{"outcome"}),
 	})
@@ -394,7 +395,7 @@ func (m *fair) written(topic string) []bridge.ReplayedRecord {
 	return m.records[topic]
 }
 
-func (m *fair) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ int, _ func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (m *fair) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ bridge.FetchOptions, emit func(bridge.Replayed) error) error {
 	for ; ; from++ {
 		all := m.written(tp.Topic)
 		for int(from) >= len(all) {

@@ -13,6 +13,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/wsedge/internal/flow"
@@ -38,7 +39,7 @@ func newRoom(t *testing.T) *room {
 	store := cache.NewStore(cache.Config{})
 	r.log = store.Log("t", 0)
 	r.svc = New(Config{
-		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew(),
+		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), fetchqueue.New(), zerolog.Nop()), Crew: limits.NewCrew(),
 		Log: zerolog.Nop(), Shards: 2,
 		CloseTimeout: time.Second, StallTimeout: time.Second,
 		Latency: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "x"}), Resumes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "y"}, []string{"outcome"}),
@@ -151,7 +152,7 @@ func (oneTopic) PartitionsAtStart(string) int32 { return 1 }
 func (oneTopic) Resolve(_ context.Context, _ bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	return bridge.Resolution{Verdict: bridge.FromCache, At: at}, nil
 }
-func (oneTopic) Replay(ctx context.Context, _ bridge.TopicPartition, _ bridge.Offset, _ int, _ func(context.Context) error, _ func(bridge.Replayed) error) error {
+func (oneTopic) Replay(ctx context.Context, _ bridge.TopicPartition, _ bridge.Offset, _ bridge.FetchOptions, _ func(bridge.Replayed) error) error {
 	<-ctx.Done()
 	return ctx.Err()
 }

@@ -2,6 +2,7 @@ package delivery_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/filter"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 )
 
 // answer sends a sub, and returns the code of its error, or "subbed".
@@ -118,11 +120,22 @@ func TestOneUserLeavesReplaysForOthers(t *testing.T) {
 	}
 }
 
+// A hangingBroker answers no fetch.
+type hangingBroker struct{ *edgetest.Node }
+
+func (hangingBroker) Replay(ctx context.Context, _ bridge.TopicPartition, _ bridge.Offset, opts bridge.FetchOptions, _ func(bridge.Replayed) error) error {
+	if err := fetchtest.StartFetch(ctx, opts); err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
 // However many connections a user has, half of the permits to read from Kafka remain for other users.
 func TestOneUserLeavesReplayPermitsForOthers(t *testing.T) {
 	const most, from = 4, `"resume":[[0,1,1]]`
 	e, tokens := edgetest.NewWithAuth(t, cache.Config{Budget: 64 << 10, SegmentBytes: 16 << 10}, func(c *wsedge.Config) {
-		c.Limits.Replays, c.Limits.ReplayBytes = most, 1 // no replay gets far
+		c.Limits.Replays, c.Backend = most, hangingBroker{c.Backend.(*edgetest.Node)}
 	})
 	// Each replay has a topic of its own, because those of one partition share a permit.
 	replay := func(user string, i int) {

@@ -17,10 +17,12 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/testutil/race"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
 	"github.com/tidewire/tidewire/wsedge/internal/edgetest"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -64,9 +66,9 @@ func newFleet(t *testing.T, change func(*wsedge.Config)) *fleet {
 	return f
 }
 
-func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, opts bridge.FetchOptions, emit func(bridge.Replayed) error) error {
 	for {
-		if err := before(ctx); err != nil {
+		if err := fetchtest.StartFetch(ctx, opts); err != nil {
 			return err
 		}
 		select {
@@ -74,6 +76,7 @@ func (b fleetBackend) Replay(ctx context.Context, tp bridge.TopicPartition, from
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+		opts.Ticket.Answered(fetchqueue.Good)
 		if b.fleet.fails != nil && b.fleet.fails(from) {
 			return &bridge.UnavailableError{Err: errors.New("the broker is down")}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/testutil/printed"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/wsedge"
@@ -20,7 +21,8 @@ import (
 // All replays from Kafka together keep to one rate. A replay that waits for it ends at once when
 // its client disconnects.
 func TestReplaysKeepToTheirPace(t *testing.T) {
-	e := edgetest.New(t, cache.Config{Budget: 64 << 10, SegmentBytes: 16 << 10}, func(c *wsedge.Config) { c.Limits.ReplayBytes = 1 << 10 })
+	queues := fetchqueue.New()
+	e := edgetest.New(t, cache.Config{Budget: 64 << 10, SegmentBytes: 16 << 10}, func(c *wsedge.Config) { c.Limits.ReplayBytes, c.Fetches = 1<<10, queues })
 	const run = 7                    // records at a time
 	topics := []string{"one", "two"} // replays of one partition would share their fetches
 	e.Node.SetTopic("two", bridge.TopicView{Partitions: 1, Exposed: true})
@@ -43,7 +45,8 @@ func TestReplaysKeepToTheirPace(t *testing.T) {
 			}
 		}
 		edgetest.Until(t, "the replay to wait", func() bool {
-			return e.Metric("tidewire_replays", "") == float64(i+1)
+			brokers := queues.Brokers()
+			return len(brokers) > 0 && brokers[0].Waiting == i+1
 		})
 	}
 	// Now the first client gets no more and the second nothing, but live records do not wait for

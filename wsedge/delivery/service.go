@@ -140,7 +140,7 @@ type Stats struct {
 
 // Stats returns the current numbers. Any goroutine may call it.
 func (svc *Service) Stats() Stats {
-	st := Stats{SlowCloses: svc.slowCloses.Load(), Replays: int64(svc.past.Fetches())}
+	st := Stats{SlowCloses: svc.slowCloses.Load(), Replays: int64(svc.Limits.Fetches.PermitsHeld())}
 	svc.subscriptions.addTo(&st.Subscriptions, &st.Apps.Subscriptions)
 	svc.blocked.size.addTo(&st.Blocked, &st.Apps.Blocked)
 	st.Scanned, st.Indexed = svc.past.ReplayedBytes()

@@ -63,7 +63,7 @@ func needsMerge(op *protocol.Op, o *past.Opening) bool {
 func (s *Subscriber) startKeyMerge(op *protocol.Op, cursors []*cursor, o *Opening) {
 	m := &keyMerge{s: s, op: protocol.Op{Subject: op.Subject, Filter: op.Filter, Left: op.Left}}
 	for i, c := range cursors {
-		start := past.Start{TombstoneGapTo: o.found.Starts[i].TombstoneGapTo}
+		start := past.Start{TombstoneGapTo: o.found.Starts[i].TombstoneGapTo, Request: o.found.Starts[i].Request}
 		if o.found.Starts[i].From == past.FromReplay {
 			m.replays = append(m.replays, s.newCountedReplay(c, start))
 		} else {
@@ -144,7 +144,7 @@ func (m *keyMerge) readPage() (*past.Merged, error) {
 		tombstoneGapsTo = append(tombstoneGapsTo, r.tombstoneGapTo)
 		op.Resume = append(op.Resume, protocol.PartitionPosition{Partition: r.tp.Partition, Position: r.at})
 	}
-	return m.s.svc.past.Merge(first.ctx, first.who, &op, partitions, tombstoneGapsTo)
+	return m.s.svc.past.Merge(first.ctx, first.who, first.fetchRequest(), &op, partitions, tombstoneGapsTo)
 }
 
 // send returns when the client's socket has taken a page. One replay buffers the frames of all partitions, which keeps

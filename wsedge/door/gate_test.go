@@ -12,6 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/wsedge/limits"
@@ -36,7 +37,7 @@ func (greeter) Refuse(conn net.Conn, _ []byte, why *protocol.Error) {
 
 func newDoor(given limits.Limits) *Door {
 	given.SetDefaults(1 << 20)
-	return New(Config{Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew()})
+	return New(Config{Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, sched.New(), fetchqueue.New(), zerolog.Nop()), Crew: limits.NewCrew()})
 }
 
 // Half-open handshakes do not keep new clients out: at the limit, the oldest is closed.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/testutil/certtest"
 	"github.com/tidewire/tidewire/wsedge/limits"
@@ -73,7 +74,7 @@ func newSecureDoor(t *testing.T, given limits.Limits, change func(*tls.Config)) 
 		change(server)
 	}
 	given.SetDefaults(1 << 20)
-	d.Door = New(Config{TLS: server, Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew()})
+	d.Door = New(Config{TLS: server, Paths: []string{"/ws"}, Handler: greeter{}, Limits: limits.New(&given, sched.New(), fetchqueue.New(), zerolog.Nop()), Crew: limits.NewCrew()})
 	d.cpu.SetStrict()
 	go func() { _ = d.Serve(d.port) }()
 	t.Cleanup(func() {

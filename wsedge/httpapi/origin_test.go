@@ -8,6 +8,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 )
@@ -189,7 +190,7 @@ func TestPlaintextRemedy(t *testing.T) {
 		{"past the trusted proxy", "192.0.2.1:99", "", trusted, false, PlaintextTokensRemedy},
 		{"with the PROXY protocol, the client's own address", "192.0.2.1:99", "", behind, false, ""},
 	} {
-		api := New(Config{Limits: limits.New(&c.limits, sched.New(), zerolog.Nop()), TLS: c.tls})
+		api := New(Config{Limits: limits.New(&c.limits, sched.New(), fetchqueue.New(), zerolog.Nop()), TLS: c.tls})
 		r := httptest.NewRequest("GET", "/ws", nil)
 		r.Header.Set("X-Forwarded-For", "198.51.100.1")
 		if r.RemoteAddr = c.remote; c.proto != "" {

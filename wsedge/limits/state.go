@@ -7,6 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
@@ -30,13 +31,21 @@ type State struct {
 	// CPU limits the CPU that clients use together.
 	CPU *sched.Scheduler
 
+	// Fetches limits their fetches from Kafka.
+	Fetches *fetchqueue.Scheduler
+
 	log zerolog.Logger
 }
 
 // New makes a State. The limits must have their defaults.
-func New(l *Limits, cpu *sched.Scheduler, log zerolog.Logger) *State {
-	b := &State{Limits: l, Limited: NewTallies(limitNames[:]...), CPU: cpu, log: log}
+func New(l *Limits, cpu *sched.Scheduler, fetches *fetchqueue.Scheduler, log zerolog.Logger) *State {
+	b := &State{Limits: l, Limited: NewTallies(limitNames[:]...), CPU: cpu, Fetches: fetches, log: log}
 	b.Windows.state = b
+	names := map[fetchqueue.Obstacle]string{fetchqueue.Permits: Replays, fetchqueue.Rate: ReplayBytes}
+	fetches.SetLimits(fetchqueue.Limits{
+		Permits: l.Replays, BytesPerSecond: l.ReplayBytes,
+		Reached: func(limit fetchqueue.Obstacle) { b.Reached(names[limit]) },
+	})
 	return b
 }
 

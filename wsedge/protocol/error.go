@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/refusals"
 )
 
@@ -58,6 +59,9 @@ func BadRequest(message string) *Error { return &Error{Code: CodeBadRequest, Mes
 // *bridge.UnavailableError.
 func Unavailable(message string, err error) *Error {
 	retry := time.Second
+	if errors.Is(err, fetchqueue.ErrBusy) {
+		message, retry = fetchqueue.ErrBusy.Error()+"; try again", fetchqueue.RetryAfter
+	}
 	var ue *bridge.UnavailableError
 	if errors.As(err, &ue) && ue.RetryAfter > 0 {
 		retry = ue.RetryAfter

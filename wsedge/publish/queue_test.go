@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -28,7 +29,7 @@ func (openTopics) Publish(context.Context, bridge.PublishRequest) (bridge.Publis
 }
 
 func newPublisher() *Publisher {
-	bounds := limits.New(&limits.Limits{}, sched.New(), zerolog.Nop())
+	bounds := limits.New(&limits.Limits{}, sched.New(), fetchqueue.New(), zerolog.Nop())
 	return &Publisher{
 		Backend: openTopics{}, Limits: bounds, Users: &rights.Users{Limits: bounds}, Crew: limits.NewCrew(),
 		Outcomes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "outcomes"}, []string{"outcome"}),

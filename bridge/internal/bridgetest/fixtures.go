@@ -78,7 +78,7 @@ func MustPublish(t *testing.T, b *bridge.Bridge, req bridge.PublishRequest) brid
 // Replay reads n records.
 func Replay(t *testing.T, b *bridge.Bridge, tp bridge.TopicPartition, from bridge.Offset, n int) (got []string) {
 	t.Helper()
-	err := b.Replay(Context(t), tp, from, 0, nil, func(r bridge.Replayed) error {
+	err := b.Replay(Context(t), tp, from, bridge.FetchOptions{}, func(r bridge.Replayed) error {
 		last := bridge.Position{}
 		for _, rec := range r.Records {
 			got = append(got, fmt.Sprintf("%s@%d,%d", rec.Value, rec.Pos.Epoch, rec.Pos.Seqno))

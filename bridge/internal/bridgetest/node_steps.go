@@ -62,7 +62,7 @@ func (n *Node) Resumes(p bridge.Position) (ledger.Onward, bool) {
 func (n *Node) StartReplay(from bridge.Offset, records int) *replayed {
 	r := &replayed{Ended: make(chan error, 1)}
 	go func() {
-		r.Ended <- n.Replay(Context(n.t), Orders0, from, 0, nil, func(run bridge.Replayed) error {
+		r.Ended <- n.Replay(Context(n.t), Orders0, from, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			for _, rec := range run.Records {

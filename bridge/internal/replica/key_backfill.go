@@ -12,22 +12,26 @@ import (
 	"github.com/tidewire/tidewire/bridge/internal/keyoffsets"
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/internal/mono"
 )
 
 // A backfill adds the ranges to the index of keys that readers had to scan. It reads them from Kafka in turn, a step at
-// a time and newest first, because most readers need the newest records.
+// a time and newest first, because most readers need the newest records. Its fetches have a fixed share of the brokers'
+// queues and of the rate. They must not wait for replays, which may never end while they have to scan.
 type backfill struct {
-	b       *Replica
-	wake    chan struct{} // It has one slot.
-	bytes   atomic.Int64
-	replays atomic.Int32 // So many replays are running, which go first.
+	b     *Replica
+	wake  chan struct{} // It has one slot.
+	bytes atomic.Int64
 
 	logged, announced limiter.LogThrottle
 
 	mu      sync.Mutex
-	waiting []backfillJob // The first is being read.
+	reading []backfillJob // Each has its turn.
+	waiting []backfillJob // The first is next.
+	// pauseEnds is when the next fetch may start: see pause.
+	pauseEnds time.Time
 }
 
 type backfillJob struct {
@@ -44,8 +48,9 @@ const (
 	// A range is read in steps from its end, each forwards. A step doubles while it has fewer bytes than this, because
 	// its last fetch brings records of the step before, and because compaction may have left little.
 	firstBackfillStep, backfillStepBytes = 1 << 14, 32 << 20
-	// maxBackfillYield is how long one fetch waits for replays. They may never end while they have to scan.
-	maxBackfillYield, backfillYieldStep = time.Second, 20 * time.Millisecond
+	// backfillReaders is how many partitions are read at once. With one, round trips would keep the backfill far below
+	// its share while many partitions are scanned.
+	backfillReaders = fetchqueue.MaxWidth / 4
 	// backfillRetry is the pause after a failure, so that readers do not make the backfill repeat it without end.
 	backfillRetry = 10 * time.Second
 	// backfillTimeout limits one fetch, so that a partition which Kafka does not serve cannot hold up the others.
@@ -65,16 +70,27 @@ func newBackfill(b *Replica) *backfill { return &backfill{b: b, wake: make(chan 
 func (f *backfill) request(job backfillJob) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i := slices.IndexFunc(f.waiting, func(other backfillJob) bool { return other.p == job.p && other.id == job.id })
-	if i >= 0 {
-		f.waiting[i].From, f.waiting[i].To = min(f.waiting[i].From, job.From), max(f.waiting[i].To, job.To)
-	} else if len(f.waiting) < maxBackfillJobs {
+	for _, jobs := range [][]backfillJob{f.reading, f.waiting} {
+		if i := slices.IndexFunc(jobs, job.hasSeriesOf); i >= 0 {
+			jobs[i].From, jobs[i].To = min(jobs[i].From, job.From), max(jobs[i].To, job.To)
+			return
+		}
+	}
+	if len(f.waiting) < maxBackfillJobs {
 		at := len(f.waiting)
-		for at > 1 && f.waiting[at-1].step > 0 {
+		for at > 0 && f.waiting[at-1].step > 0 {
 			at--
 		}
 		f.waiting = slices.Insert(f.waiting, at, job)
+		f.wakeReader()
 	}
+}
+
+func (job backfillJob) hasSeriesOf(other backfillJob) bool {
+	return other.p == job.p && other.id == job.id
+}
+
+func (f *backfill) wakeReader() {
 	select {
 	case f.wake <- struct{}{}:
 	default:
@@ -84,54 +100,86 @@ func (f *backfill) request(job backfillJob) {
 func (f *backfill) status() (bytes int64, waiting int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.bytes.Load(), len(f.waiting)
+	return f.bytes.Load(), len(f.reading) + len(f.waiting)
 }
 
-// first returns the job whose turn it is.
-func (f *backfill) first() (job backfillJob, ok bool) {
+// next begins the turn of the first job that waits.
+func (f *backfill) next() (job backfillJob, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.waiting) == 0 {
 		return job, false
 	}
-	return f.waiting[0], true
+	job, f.waiting = f.waiting[0], slices.Delete(f.waiting, 0, 1)
+	f.reading = append(f.reading, job)
+	if len(f.waiting) > 0 {
+		f.wakeReader()
+	}
+	return job, true
 }
 
 // requeue ends the turn of a job. What is left of it, or was requested meanwhile, goes to the end of the queue.
 func (f *backfill) requeue(job, left backfillJob) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.waiting[0] != job {
-		left.Range = f.waiting[0].Range
+	i := slices.IndexFunc(f.reading, job.hasSeriesOf)
+	if f.reading[i] != job {
+		left.Range = f.reading[i].Range
 	}
-	f.waiting = slices.Delete(f.waiting, 0, 1)
+	f.reading = slices.Delete(f.reading, i, i+1)
 	if left.From < left.To {
 		f.waiting = append(f.waiting, left)
 	}
 }
 
+// pause keeps all readers from fetching for a duration that counts from a time, or else from the end of earlier pauses.
+func (f *backfill) pause(from time.Time, duration time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.pauseEnds.After(from) {
+		from = f.pauseEnds
+	}
+	// Readers that fail together must not add up their pauses.
+	f.pauseEnds = from.Add(min(duration, backfillRetry-time.Until(from)))
+}
+
+func (f *backfill) awaitPause(ctx context.Context) error {
+	f.mu.Lock()
+	ends := f.pauseEnds
+	f.mu.Unlock()
+	return mono.Sleep(ctx, time.Until(ends))
+}
+
 func (f *backfill) run(ctx context.Context) {
-	for {
-		select {
-		case <-f.wake:
-		case <-ctx.Done():
-			return
+	var readers sync.WaitGroup
+	for range backfillReaders {
+		readers.Go(func() { f.runReader(ctx) })
+	}
+	readers.Wait()
+}
+
+func (f *backfill) runReader(ctx context.Context) {
+	for f.awaitPause(ctx) == nil && ctx.Err() == nil {
+		job, ok := f.next()
+		if !ok {
+			select {
+			case <-f.wake:
+			case <-ctx.Done():
+			}
+			continue
 		}
-		for job, ok := f.first(); ok && ctx.Err() == nil; job, ok = f.first() {
-			left, err := f.coverStep(ctx, job)
-			if err != nil {
-				left.To = left.From
-			}
-			f.requeue(job, left)
-			if _, isDeleted := errors.AsType[*port.OffsetOutOfRangeError](err); err == nil || isDeleted || ctx.Err() != nil {
-				continue
-			}
+		left, err := f.coverStep(ctx, job)
+		if err != nil {
+			left.To = left.From
+		}
+		if _, isDeleted := errors.AsType[*port.OffsetOutOfRangeError](err); err != nil && !isDeleted && ctx.Err() == nil {
 			if f.logged.Allow(time.Hour) {
 				f.b.log.Warn().Err(err).Str("topic", job.p.TP.Topic).Int32("partition", job.p.TP.Partition).
 					Msg("cannot backfill the key index: clients that catch up on these records read the whole partition, and last and before do not reach them")
 			}
-			_ = mono.Sleep(ctx, backfillRetry)
+			f.pause(time.Now(), backfillRetry)
 		}
+		f.requeue(job, left)
 	}
 }
 
@@ -151,29 +199,29 @@ func (f *backfill) coverStep(ctx context.Context, job backfillJob) (left backfil
 			Int64("from", int64(uncovered[0].From)).Int64("to", int64(uncovered[len(uncovered)-1].To)).Int("ranges", waiting).
 			Msg("backfilling the key index from Kafka, because a client has asked for these records")
 	}
-	r, before := uncovered[len(uncovered)-1], f.bytes.Load()
+	r := uncovered[len(uncovered)-1]
 	job.step = max(job.step, firstBackfillStep)
 	job.To = max(r.From, r.To-job.step)
-	err = f.read(ctx, job, job.To, r.To)
-	if f.bytes.Load()-before < backfillStepBytes && r.To-job.To == job.step {
+	bytes, err := f.read(ctx, job, job.To, r.To)
+	if bytes < backfillStepBytes && r.To-job.To == job.step {
 		job.step *= 2
 	}
 	return job, err
 }
 
-// read adds a range fetch by fetch, with the checks of a replay.
-func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offset) error {
+// read adds a range fetch by fetch, with the checks of a replay. It returns how many bytes Kafka has sent.
+func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offset) (bytes int, err error) {
 	p := job.p
-	var pause time.Duration
-	r := port.ReplayRange{Topic: job.id.topic, From: p.Scale.Edge(from), To: p.Scale.Edge(to), Impatient: true}
-	r.Before = func(ctx context.Context) error { return f.yield(ctx, pause) }
+	r := port.ReplayRange{Topic: job.id.topic, From: p.Scale.Edge(from), To: p.Scale.Edge(to), Impatient: true, IsBackfill: true}
+	r.Before = f.beforeFetch
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	deadline := time.AfterFunc(backfillTimeout, func() { cancel(errNoRecords) })
 	defer deadline.Stop()
-	err := f.b.ReplayRange(ctx, p, r, func(fetched port.Fetched) error {
+	err = f.b.ReplayRange(ctx, p, r, func(fetched port.Fetched) error {
 		began := time.Now()
 		f.bytes.Add(int64(fetched.Bytes))
+		bytes += fetched.Bytes
 		covers := keyoffsets.Range{From: p.Scale.Kafka(fetched.From), To: p.Scale.Kafka(fetched.Next)}
 		isSame := false
 		p.View(func(l *ledger.Ledger) {
@@ -197,23 +245,15 @@ func (f *backfill) read(ctx context.Context, job backfillJob, from, to port.Offs
 			k.addAnyKey(p.Scale.Edge(covers.To - 1)) // A reader may start anywhere in the range, so its end is the gap.
 		}
 		p.keyIndex.Backfill(k.series, k.Batch)
-		// The backfill takes at most half of a core, and half of the rate that replays may have.
-		pause = time.Since(began)
-		if rate := f.b.cfg.ReplayBytes; rate > 0 {
-			pause = max(pause, 2*time.Duration(fetched.Bytes)*time.Second/time.Duration(rate))
-		}
-		deadline.Reset(pause + backfillTimeout)
+		f.pause(began, 2*time.Since(began)) // All readers together take at most half of a core.
+		deadline.Reset(backfillTimeout)
 		return ctx.Err()
 	})
-	return cmp.Or(context.Cause(ctx), err)
+	return bytes, cmp.Or(context.Cause(ctx), err)
 }
 
-// yield waits before a fetch: for its pause, and then for the replays.
-func (f *backfill) yield(ctx context.Context, pause time.Duration) error {
-	err := mono.Sleep(ctx, pause)
-	for waited := time.Duration(0); err == nil && f.replays.Load() > 0 && waited < maxBackfillYield; waited += backfillYieldStep {
-		err = mono.Sleep(ctx, backfillYieldStep)
-	}
+func (f *backfill) beforeFetch(ctx context.Context) error {
+	err := f.awaitPause(ctx)
 	if err == nil && !f.b.keyIndex.IsWritable() {
 		return errUnwritable
 	}

@@ -63,7 +63,7 @@ func TestMappedTopic(t *testing.T) {
 		t.Errorf("%+v %v", got, err)
 	}
 	var shown []string
-	err = fresh.Replay(Context(t), byCustomer, 0, 0, nil, func(run bridge.Replayed) error {
+	err = fresh.Replay(Context(t), byCustomer, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 		for _, r := range run.Records {
 			shown = append(shown, fmt.Sprintf("%s@%d,%d", r.Key, r.Pos.Epoch, r.Pos.Seqno))
 		}
@@ -133,7 +133,7 @@ func TestMappedTopicReportsUndecodedValues(t *testing.T) {
 	other := bridge.TopicPartition{Topic: "by-key"} // it gets the records after the first mapping
 	Eventually(t, func() bool { return len(n.Shown(other)) == 9 }, func() string { return fmt.Sprintf("%q", n.Shown(other)) })
 	var got []string
-	err = n.Replay(Context(t), byCustomer, 0, 0, nil, func(run bridge.Replayed) error {
+	err = n.Replay(Context(t), byCustomer, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 		if run.Gap != "" {
 			got = append(got, fmt.Sprintf("GAP:%s@%d,%d", run.Gap, run.At.Epoch, run.At.Seqno))
 		}

@@ -208,7 +208,7 @@ func TestFormatGetsTheTopicIDOfEachRecord(t *testing.T) {
 		r.apply(&ledger.ResetOp{TP: Orders0, Topic: port.TopicID{3}, Expect: 1, Reason: port.ReasonTruncated})
 		r.read(0, "c")
 	}
-	err := r.replica.Replay(t.Context(), Orders0, 0, 0, nil, func(port.Replayed) error { return nil })
+	err := r.replica.Replay(t.Context(), Orders0, 0, port.FetchOptions{}, func(port.Replayed) error { return nil })
 	if !bytes.Equal(ids, []byte{1, 2, 3, 2}) {
 		t.Errorf("the format got the ids %v, and the replay ended with %v", ids, err)
 	}

@@ -72,7 +72,7 @@ func TestMappedArrays(t *testing.T) {
 			p := n.Replica.StartedPartition(byCustomer)
 			from, _ := p.Ledger().Epochs().Resolve(pos)
 			var shown []string
-			err = n.Replay(Context(t), byCustomer, from.Next, 0, nil, func(run bridge.Replayed) error {
+			err = n.Replay(Context(t), byCustomer, from.Next, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 				if run.Gap != "" {
 					shown = append(shown, fmt.Sprintf("GAP:%s@%d,%d", run.Gap, run.At.Epoch, run.At.Seqno))
 				}

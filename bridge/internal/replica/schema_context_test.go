@@ -206,7 +206,7 @@ func TestReplayReportsAMissingSchema(t *testing.T) {
 		n.WantShown(Orders0, Written(1, "a")+"@1,1")
 		wantReplayed := func(value string, lacksSchema bool) {
 			t.Helper()
-			err := n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+			err := n.Replay(Context(t), Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 				if got := string(run.Records[0].Value); got != value || run.LacksSchema != lacksSchema {
 					t.Errorf("got %q, and a schema is missing: %v; want %q and %v", got, run.LacksSchema, value, lacksSchema)
 				}

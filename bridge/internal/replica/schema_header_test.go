@@ -43,7 +43,7 @@ func TestSchemasInHeaders(t *testing.T) {
 	want := []string{`K(o)="A(a)" [{h x}]`, `o="A(b)" []`, `o="A(c)" [{__value_schema_id ?}]`, fmt.Sprintf(`o=%q []`, string(guid(9))+"7"), `K(o)="" []`}
 	n.WantShown(Orders0, want...)
 	var got []string
-	err := n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+	err := n.Replay(Context(t), Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 		for _, r := range run.Records {
 			got = append(got, strings.TrimSpace(string(headerEncoder{}.AppendMsg(nil, Orders0, r.Record, r.Pos, r.Pos, false))))
 		}

@@ -51,7 +51,7 @@ func TestKeysWithSchemas(t *testing.T) {
 
 // replayedKeys reads the orders from Kafka up to a position.
 func replayedKeys(t *testing.T, n *Node, end bridge.Position) (got []string, err error) {
-	err = n.Replay(Context(t), Orders0, 0, 0, nil, func(run bridge.Replayed) error {
+	err = n.Replay(Context(t), Orders0, 0, bridge.FetchOptions{}, func(run bridge.Replayed) error {
 		if run.Gap != "" {
 			got = append(got, fmt.Sprintf("GAP:%s@%d,%d", run.Gap, run.At.Epoch, run.At.Seqno))
 		}

@@ -53,6 +53,8 @@ type Client struct {
 	closed bool
 	addrs  []string // see Learn; the slice is replaced, never changed
 	worked []string // see fitAdvice
+	// fetchPools learn of each failed dial. The slice is replaced, never changed.
+	fetchPools []*FetchPool
 
 	// These have their own locks.
 	admin    Pool // see Admin
@@ -230,7 +232,13 @@ func (c *Client) dialNet(ctx context.Context, network, addr string) (net.Conn, e
 // open returns an authenticated connection, which renews its authentication by itself, and the
 // agreed protocol versions.
 func (c *Client) open(ctx context.Context, network, addr string) (_ net.Conn, _ map[protocol.ApiKey]int16, err error) {
-	defer func() { err = c.fitAdvice(addr, err) }()
+	defer func(caller context.Context) {
+		// Neither a refused login nor a caller that gives up says anything about the broker's limit of connections.
+		if err != nil && !IsRefused(err) && !errors.Is(caller.Err(), context.Canceled) {
+			c.dialFailed(addr)
+		}
+		err = c.fitAdvice(addr, err)
+	}(ctx)
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer cancel()
 	raw, err := c.dialNet(ctx, network, addr)

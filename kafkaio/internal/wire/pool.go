@@ -43,6 +43,17 @@ func NewPool(c *Client, maxIdle int) *Pool { return &Pool{client: c, maxIdle: ma
 // returned an error code that Kafka sent as the answer. A refused renewal of the session contains an
 // error code too, but is no answer, so it closes the connection.
 func (p *Pool) With(ctx context.Context, addr string, fn func(*Conn) error) error {
+	return withConn(ctx, p, addr, fn)
+}
+
+// A connSource is a Pool or a FetchPool.
+type connSource interface {
+	get(ctx context.Context, addr string) (w *Conn, old bool, err error)
+	put(addr string, w *Conn)
+	discard(ctx context.Context, addr string, w *Conn, began time.Time)
+}
+
+func withConn(ctx context.Context, p connSource, addr string, fn func(*Conn) error) error {
 	for {
 		w, old, err := p.get(ctx, addr)
 		if err != nil {
@@ -67,7 +78,7 @@ func (p *Pool) With(ctx context.Context, addr string, fn func(*Conn) error) erro
 // cost a timeout. A caller that gives up early says nothing about the others.
 func (p *Pool) discard(ctx context.Context, addr string, w *Conn, began time.Time) {
 	w.Close()
-	if ctx.Err() != nil && time.Since(began) < silentAfter {
+	if !breaksOthers(ctx, began) {
 		return
 	}
 	p.mu.Lock()
@@ -76,6 +87,11 @@ func (p *Pool) discard(ctx context.Context, addr string, w *Conn, began time.Tim
 		idle.conn.Close()
 	}
 	delete(p.idle, addr)
+}
+
+// breaksOthers reports whether a failed request says anything about the broker's other connections.
+func breaksOthers(ctx context.Context, began time.Time) bool {
+	return ctx.Err() == nil || time.Since(began) >= silentAfter
 }
 
 // get returns an idle connection, for which old is true, or else a new one.

@@ -15,9 +15,11 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
@@ -299,7 +301,7 @@ func (n *Node) Follow(_ context.Context, tp bridge.TopicPartition, since bridge.
 	return since, nil
 }
 
-func (n *Node) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (n *Node) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, opts bridge.FetchOptions, emit func(bridge.Replayed) error) error {
 	n.mu.Lock()
 	n.Replays++
 	if n.OnReplay != nil {
@@ -309,7 +311,7 @@ func (n *Node) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge
 	stop := context.AfterFunc(ctx, func() { n.mu.Lock(); n.changed.Broadcast(); n.mu.Unlock() })
 	defer stop()
 	for {
-		if err := before(ctx); err != nil {
+		if err := fetchtest.StartFetch(ctx, opts); err != nil {
 			return err
 		}
 		n.mu.Lock()
@@ -341,6 +343,7 @@ func (n *Node) Replay(ctx context.Context, tp bridge.TopicPartition, from bridge
 			run = bridge.Replayed{At: p.Records[i].Pos, Gap: bridge.ReasonUnreadable}
 		}
 		n.mu.Unlock()
+		opts.Ticket.Answered(fetchqueue.Good)
 		err := emit(run)
 		if errors.Is(err, bridge.ErrStop) {
 			return nil

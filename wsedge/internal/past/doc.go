@@ -32,8 +32,8 @@
 // Computing needs a permit of package sched, as a short or a long read. The semaphores here limit memory and the load on
 // Kafka. A reader takes them in this order, and skips those that do not apply. It holds no CPU permit while it waits for one.
 //
-//	for its answer  timedHistories or searches, and largeHistories; pages or fetchingPages; large, for a list
-//	for a step      timeLookups; keyScans; etags; prefetches; keptBatches
-//	for a fetch     longFetches, replays, and the rate limit
+//	for its answer  timedHistories, and largeHistories; pages or fetchingPages; large, for a list
+//	for a step      timeLookups; lookups; keyScans; etags; prefetches; keptBatches
+//	for a fetch     its turn in the broker's queue, which includes a permit and the rate limit: see package fetchqueue
 //	to compute      the CPU permit
 package past

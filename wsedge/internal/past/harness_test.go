@@ -11,6 +11,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
@@ -31,7 +32,7 @@ func newRoom(t *testing.T) *room {
 	store := cache.NewStore(cache.Config{})
 	r.log = store.Log("t", 0)
 	r.svc = New(Config{
-		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), zerolog.Nop()), Crew: limits.NewCrew(),
+		Backend: oneTopic{}, Cache: store, Encoder: native.NewFrameEncoder(nil), Limits: limits.New(&given, sched.New(), fetchqueue.New(), zerolog.Nop()), Crew: limits.NewCrew(),
 		Resumes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "y"}, []string{"outcome"}),
 	})
 	t.Cleanup(func() {
@@ -71,3 +72,9 @@ func (oneTopic) OffsetOf(bridge.TopicPartition, bridge.Position) (bridge.Offset,
 func (oneTopic) Resolve(_ context.Context, _ bridge.TopicPartition, at bridge.Position) (bridge.Resolution, error) {
 	return bridge.Resolution{Verdict: bridge.FromCache, At: at}, nil
 }
+
+func (r *room) setRate(bytesPerSecond int) {
+	r.svc.Limits.Fetches.SetLimits(fetchqueue.Limits{Permits: r.svc.Limits.Replays, BytesPerSecond: bytesPerSecond, Reached: func(fetchqueue.Obstacle) {}})
+}
+
+func (r *room) newRequest() *fetchqueue.Request { return r.svc.Limits.Fetches.NewRequest(sched.User{}) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
@@ -44,12 +45,13 @@ const (
 // a warning to the op if any are missing.
 func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error) {
 	who := rights.UserIn(ctx)
+	request := svc.Limits.Fetches.NewRequest(sched.User(who))
 	for {
 		found, reach, oe := svc.startHistory(ctx, op, view)
 		if oe != nil {
 			return nil, oe
 		}
-		c := &historyCollector{svc: svc, who: who, op: op, view: view, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
+		c := &historyCollector{svc: svc, who: who, request: request, op: op, view: view, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
 		err := c.readAll(ctx, found, 1) // Each partition that is being read may take maxTimedHistoryBytes.
 		// Nothing has been sent yet, so the history can simply start again.
 		if (errors.Is(err, errNewEpoch) || errors.Is(err, ErrNotYet)) && mono.Sleep(ctx, historyRetry) == nil {
@@ -84,7 +86,7 @@ type Gap struct {
 
 // Merge returns the next page after op.Resume for a subscription that catches up. The caller limits how many run at once.
 // tombstoneGapsTo has each partition's Start.TombstoneGapTo.
-func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op, partitions []int32, tombstoneGapsTo []bridge.Position) (*Merged, error) {
+func (svc *Service) Merge(ctx context.Context, who rights.User, request *fetchqueue.Request, op *protocol.Op, partitions []int32, tombstoneGapsTo []bridge.Position) (*Merged, error) {
 	starts, err := svc.resumeHistory(ctx, op, partitions)
 	if err != nil {
 		return nil, err
@@ -92,7 +94,7 @@ func (svc *Service) Merge(ctx context.Context, who rights.User, op *protocol.Op,
 	for i := range starts {
 		starts[i].tombstoneGapTo = tombstoneGapsTo[i]
 	}
-	c := &historyCollector{svc: svc, who: who, op: op, limit: mergePageBytes, maxBytes: mergePageBytes, isMerge: true}
+	c := &historyCollector{svc: svc, who: who, request: request, op: op, limit: mergePageBytes, maxBytes: mergePageBytes, isMerge: true}
 	c.sharesFrames = !slices.ContainsFunc(starts, func(s timeStart) bool { return s.Replay.Verdict != bridge.FromCache })
 	// A crowd uses all permits for fetches anyway, and reading concurrently would only take more memory.
 	atOnce := svc.Limits.SessionReplays
@@ -150,6 +152,7 @@ func (svc *Service) resumeHistory(ctx context.Context, op *protocol.Op, partitio
 type historyCollector struct {
 	svc      *Service
 	who      rights.User
+	request  *fetchqueue.Request
 	op       *protocol.Op
 	view     bridge.TopicView // It is zero for Merge, whose tombstones Locate has checked.
 	limit    int
@@ -289,7 +292,7 @@ func (c *historyCollector) acquireLargePermit(ctx context.Context) (err error) {
 // read collects a partition's records up to its head, or up to one that trim will certainly drop. It reads them from
 // Kafka until it reaches the cache.
 func (c *historyCollector) read(ctx context.Context, p *partitionHistory, log *cache.Log, start timeStart) error {
-	reader := c.svc.NewLogReader(c.who, log, &c.op.Subject)
+	reader := c.svc.NewLogReader(c.who, c.request, log, &c.op.Subject)
 	defer reader.Close()
 	reader.needs, reader.readAhead = c.expectedRecords(p, 0), min(maxReadAhead, c.limit+1)
 	reader.InsertTombstones(start.tombstoneGapTo)

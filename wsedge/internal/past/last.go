@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
@@ -21,14 +22,14 @@ import (
 // by timestamp. last_tail.go reads one partition backwards.
 
 const (
-	// maxSearches is how many searches may go beyond the cache at once. With more, a crowd's searches would run out of
-	// time.
-	maxSearches = 128
-	// searchPartitions is how many partitions each of them reads at once.
-	searchPartitions = 64
+	// maxLookups limits the searches' questions to the index of keys, whose own limit is not fair between users. It is
+	// high because a question may wait for a slow broker.
+	maxLookups = 2048
+	// A search reads up to searchPartitions at once. In a crowd it reads fewer, so that all have about maxSearchReaders.
+	searchPartitions, maxSearchReaders = 64, 8192
 	// A search may make spareFetches, and two for each record that it wants and for each partition.
 	spareFetches = 100
-	// After searchTime a search ends with what it has, which leaves time to answer before the op's timeout.
+	// A search ends with what it has searchTime after its first fetch, which leaves time to answer before the op's timeout.
 	searchTime = 5 * time.Second
 )
 
@@ -55,7 +56,7 @@ func (svc *Service) openLast(ctx context.Context, op *protocol.Op, view bridge.T
 		o.Reach.LastMore = true // The subscription is complete, so only the next page says why records are missing.
 	}
 	for _, t := range s.tails {
-		st := Start{Partition: t.log.Partition(), Log: t.log, Pos: t.start, ResolvedIn: t.epoch}
+		st := Start{Partition: t.log.Partition(), Log: t.log, Pos: t.start, ResolvedIn: t.epoch, Request: s.request}
 		st.seek(st.Pos, nil)
 		o.Starts = append(o.Starts, st)
 	}
@@ -90,6 +91,7 @@ func (svc *Service) LastPage(ctx context.Context, op *protocol.Op) (*protocol.La
 type keySearch struct {
 	svc         *Service
 	who         rights.User
+	request     *fetchqueue.Request
 	op          *protocol.Op
 	keepsFrames bool // A subscription needs only positions, because it replays the records.
 	tails       []*keyTail
@@ -101,16 +103,16 @@ type keySearch struct {
 	isFull            bool     // The search has ended because no more records fit.
 
 	asked            time.Time // The wait for the backfill counts from here, so that a crowd's waits do not add up.
-	began            time.Time // This is when the search first got a permit.
 	fetchesLeft      atomic.Int64
-	endSearch        func() // This and endLarge release permits, and are nil without them.
-	endLarge         func()
+	endLarge         func() // This releases the permit for a large search, and is nil without one.
 	needsLargePermit atomic.Bool
 }
 
 func (svc *Service) search(ctx context.Context, op *protocol.Op, view bridge.TopicView, keepsFrames bool) (*keySearch, *protocol.Error) {
+	who := rights.UserIn(ctx)
+	request := svc.Limits.Fetches.NewSearch(sched.User(who))
 	for {
-		s := &keySearch{svc: svc, who: rights.UserIn(ctx), op: op, keepsFrames: keepsFrames, asked: time.Now()}
+		s := &keySearch{svc: svc, who: who, request: request, op: op, keepsFrames: keepsFrames, asked: time.Now()}
 		err := s.run(ctx, view)
 		if err == nil {
 			return s, nil
@@ -172,7 +174,7 @@ func (s *keySearch) addTail(partition int32, isOther bool) *keyTail {
 }
 
 func (s *keySearch) run(ctx context.Context, view bridge.TopicView) error {
-	defer s.releasePermits()
+	defer s.releasePermit()
 	if err := s.openTails(ctx, view); err != nil {
 		return err
 	}
@@ -249,32 +251,16 @@ func (s *keySearch) load(ctx context.Context, isOther bool) error {
 	return s.loadStored(ctx, empty)
 }
 
-func (s *keySearch) acquirePermit(ctx context.Context) (err error) {
-	if s.endSearch == nil {
-		s.endSearch, err = s.svc.searches.Acquire(ctx, s.who, nil)
-	}
-	if s.began.IsZero() {
-		s.began = time.Now()
-	}
+func (s *keySearch) acquireLargePermit(ctx context.Context) (err error) {
+	s.endLarge, err = s.svc.largeHistories.Acquire(ctx, s.who, nil)
 	return err
 }
 
-// acquireLargePermit acquires both permits. All searches take them in this order, so they cannot deadlock.
-func (s *keySearch) acquireLargePermit(ctx context.Context) error {
-	err := s.acquirePermit(ctx)
-	if err == nil {
-		s.endLarge, err = s.svc.largeHistories.Acquire(ctx, s.who, nil)
+func (s *keySearch) releasePermit() {
+	if s.endLarge != nil {
+		s.endLarge()
+		s.endLarge = nil
 	}
-	return err
-}
-
-func (s *keySearch) releasePermits() {
-	for _, release := range []func(){s.endLarge, s.endSearch} {
-		if release != nil {
-			release()
-		}
-	}
-	s.endLarge, s.endSearch = nil, nil
 }
 
 // take moves a tail's newest record into the result, unless that has no room for it.

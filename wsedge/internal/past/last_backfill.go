@@ -22,11 +22,10 @@ const (
 // loadStored gives tails their next records from before the cache. Those that need a backfill try again until the
 // search stops waiting, and then stay stopped.
 func (s *keySearch) loadStored(ctx context.Context, tails []*keyTail) error {
-	if err := s.acquirePermit(ctx); err != nil {
-		return err
-	}
+	atOnce := min(searchPartitions, 1+maxSearchReaders/int(s.svc.searches.Add(1)))
+	defer s.svc.searches.Add(-1)
 	for pause := minBackfillPause; ; pause = min(2*pause, maxBackfillPause) {
-		err := waitctx.ForEach(ctx, len(tails), searchPartitions, func(ctx context.Context, i int) error { return tails[i].loadStored(ctx) })
+		err := waitctx.ForEach(ctx, len(tails), atOnce, func(ctx context.Context, i int) error { return tails[i].loadStored(ctx) })
 		if err != nil {
 			return err
 		}
@@ -34,7 +33,7 @@ func (s *keySearch) loadStored(ctx context.Context, tails []*keyTail) error {
 		if len(tails) == 0 {
 			return nil
 		}
-		if !s.pauseWithoutPermits(ctx, pause) {
+		if !s.pauseWithoutPermit(ctx, pause) {
 			return ctx.Err()
 		}
 		for _, t := range tails {
@@ -43,14 +42,14 @@ func (s *keySearch) loadStored(ctx context.Context, tails []*keyTail) error {
 	}
 }
 
-// pauseWithoutPermits reports whether the search has paused and got its permits back. If not, its wait is over.
-func (s *keySearch) pauseWithoutPermits(ctx context.Context, pause time.Duration) bool {
+// pauseWithoutPermit reports whether the search has paused and got its permit back. If not, its wait is over.
+func (s *keySearch) pauseWithoutPermit(ctx context.Context, pause time.Duration) bool {
 	deadline := s.asked.Add(backfillWait)
 	left := time.Until(deadline)
 	if left <= 0 {
 		return false
 	}
-	// Permits limit the memory of searches. Without one, the records count towards the node's memory for clients.
+	// Permits limit the memory of large searches. Without one, the records count towards the node's memory for clients.
 	if held := s.heldBytes(); held > 0 {
 		if s.svc.Limits.Reserve(noWait, held) != nil {
 			return false
@@ -58,7 +57,7 @@ func (s *keySearch) pauseWithoutPermits(ctx context.Context, pause time.Duration
 		defer s.svc.Limits.Held.Add(-held)
 	}
 	wasLarge := s.endLarge != nil
-	s.releasePermits()
+	s.releasePermit()
 	select {
 	case <-time.After(min(pause, left)):
 	case <-s.op.Unsubscribed:
@@ -68,10 +67,7 @@ func (s *keySearch) pauseWithoutPermits(ctx context.Context, pause time.Duration
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline) // A free permit is granted also after the deadline.
 	defer cancel()
-	if wasLarge {
-		return s.acquireLargePermit(ctx) == nil
-	}
-	return s.acquirePermit(ctx) == nil
+	return !wasLarge || s.acquireLargePermit(ctx) == nil
 }
 
 // heldBytes returns about how much memory the records take that the search has found.

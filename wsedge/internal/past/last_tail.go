@@ -177,7 +177,7 @@ func (t *keyTail) nextStep(ctx context.Context) (err error) {
 			n = min(n, s.op.Last-s.taken)
 		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadlineCause(ctx, s.began.Add(searchTime), errSearchEnds)
+		ctx, cancel = context.WithDeadlineCause(ctx, s.asked.Add(s.request.Waited()+searchTime), errSearchEnds)
 		defer cancel()
 		defer func() {
 			if err != nil && errors.Is(context.Cause(ctx), errSearchEnds) {
@@ -188,7 +188,12 @@ func (t *keyTail) nextStep(ctx context.Context) (err error) {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	endLookup, err := s.svc.lookups.Acquire(ctx, s.who, nil)
+	if err != nil {
+		return err
+	}
 	found, err := s.svc.Backend.Earlier(ctx, t.tp(), s.op.Subject.Key, t.from, n)
+	endLookup()
 	if err != nil {
 		return err
 	}
@@ -196,7 +201,7 @@ func (t *keyTail) nextStep(ctx context.Context) (err error) {
 		t.gaps = append(t.gaps, cache.Gap{At: found.AtEnd, Reason: found.Gap})
 	}
 	if len(found.List) > 0 {
-		if err := t.fetch(ctx, &found, isFirst); err != nil {
+		if err := s.request.Await(ctx, func(ctx context.Context) error { return t.fetch(ctx, &found, isFirst) }); err != nil {
 			return err
 		}
 	}
@@ -211,7 +216,7 @@ func (t *keyTail) nextStep(ctx context.Context) (err error) {
 // What it has read in vain is then still among the recent fetches.
 func (t *keyTail) fetch(ctx context.Context, step *port.Earlier, isFirst bool) error {
 	s := t.search
-	reader := s.svc.NewLogReader(s.who, t.log, &s.op.Subject)
+	reader := s.svc.NewLogReader(s.who, s.request, t.log, &s.op.Subject)
 	defer reader.Close()
 	for fits := len(step.List); ; fits = fits * 3 / 4 {
 		if t.frameSize > 0 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
@@ -35,9 +36,9 @@ func (compactedKey) Earlier(_ context.Context, _ bridge.TopicPartition, _ []byte
 	return found, nil
 }
 
-func (k compactedKey) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (k compactedKey) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, opts bridge.FetchOptions, emit func(bridge.Replayed) error) error {
 	for ; ; from++ {
-		if err := before(ctx); err != nil {
+		if err := fetchtest.StartFetch(ctx, opts); err != nil {
 			return err
 		}
 		k.fetches.Add(1)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/waitctx"
+	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -93,7 +94,7 @@ var errYielded = errors.New("others wait while the client reads a large list slo
 func (r *ListReader) readLarge(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {
 	svc := r.svc
 	r.Release()
-	end, err := svc.large.Acquire(ctx, r.who, svc.replayWaits)
+	end, err := svc.large.Acquire(ctx, r.who, func() { svc.Limits.Reached(limits.Replays) })
 	if err != nil {
 		return err
 	}

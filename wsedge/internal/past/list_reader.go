@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
-	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
@@ -113,35 +113,33 @@ func (r *ListReader) prefetchAndAcquire(ctx context.Context, list *bridge.State)
 // read calls list.Read under the node's limits: it holds the CPU permit unless it waits, and a replay permit and the
 // replay rate apply while it fetches from Kafka. The caller must call Release.
 func (r *ListReader) read(ctx context.Context, list *bridge.State, emit func(bridge.Replayed) error) error {
-	svc := r.svc
-	var endFetch func() // nil unless a replay permit is held
-	pace := svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
+	var ticket *fetchqueue.Ticket // It is nil unless a replay permit is held.
 	fetched := func() {
-		if endFetch != nil {
-			endFetch()
-			endFetch = nil
+		if ticket != nil {
+			ticket.End()
+			ticket = nil
 		}
 	}
-	defer pace.End()
 	defer fetched()
 	if err := r.prefetchAndAcquire(ctx, list); err != nil {
 		return err
 	}
-	return list.Read(waitctx.OnWait(ctx, r.Release), func(ctx context.Context) (err error) {
+	return list.Read(waitctx.OnWait(ctx, r.Release), func(ctx context.Context) error {
 		if r.Release(); r.page != nil {
 			if err := r.page.beforeFetch(); err != nil {
 				return err
 			}
 		}
-		if endFetch == nil {
-			if endFetch, err = svc.replays.Acquire(ctx, r.who, svc.replayWaits); err != nil {
-				return err
-			}
+		if ticket != nil {
+			return nil
 		}
-		return pace.Before(ctx)
+		fetches := r.svc.Limits.Fetches
+		ticket = fetches.NewTicket()
+		ticket.Add(fetches.NewRequest(sched.User(r.who)), !r.isShort())
+		return ticket.Start(ctx, fetchqueue.Fetch{}) // The state's own fetches then wait for their brokers.
 	}, func(batch bridge.Replayed) error {
-		if endFetch != nil {
-			pace.Read(replayedBytes(batch))
+		if ticket != nil {
+			ticket.Read(replayedBytes(batch))
 		}
 		if err := r.cpu.Acquire(ctx); err != nil {
 			return err

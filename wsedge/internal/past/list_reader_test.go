@@ -17,7 +17,6 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
-	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -90,12 +89,14 @@ func TestShortListsAreReadInOrderOfArrival(t *testing.T) {
 // Only the bytes that a list fetches from Kafka count towards the replay rate limit. Local reads are free.
 func TestOnlyFetchesOfAListCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		svc := newRoom(t).svc
-		svc.replayPace = limits.NewReplayRate(100_000, mono.Now)
+		room := newRoom(t)
+		svc := room.svc
+		room.setRate(100_000)
 		for _, fetched := range []int{0, 200_000} {
 			r, begun := svc.newListReader(rights.User{}, listPriority{}), time.Now()
 			_ = readList(t, r, listOf(11, fetched))
-			if took := time.Since(begun) + svc.replayPace.Wait(); took.Round(time.Second) != time.Duration(11*fetched/100_000)*time.Second {
+			_ = readList(t, r, listOf(1, min(fetched, 1))) // This one waits for the last fetch's bytes.
+			if took := time.Since(begun); took.Round(time.Second) != time.Duration(11*fetched/100_000)*time.Second {
 				t.Errorf("with fetches of %d bytes: %v", fetched, took)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/internal/history"
@@ -31,6 +32,8 @@ type Start struct {
 	ResolvedIn bridge.Epoch // How was resolved in this epoch; see HeadEpoch.
 	// TombstoneGapTo is zero unless the Opening tells the client that tombstones up to that position may be missing.
 	TombstoneGapTo bridge.Position
+	// Request is that of the search which has found Pos, or nil. The replay keeps its place, so the client waits once.
+	Request *fetchqueue.Request
 }
 
 // A StartKind says where a subscription gets its first record.

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
-	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
@@ -19,18 +19,15 @@ const (
 
 // A fetcher reads from Kafka under the node's limits, for a pass or an ownFetch. It belongs to one goroutine.
 type fetcher struct {
-	queue   *readQueue
-	size    int
-	pace    *limits.ReplayReader
-	permits []func() // These release the permits of the current fetch.
-	cpu     *sched.Permit
+	queue  *readQueue
+	size   int
+	ticket *fetchqueue.Ticket
+	cpu    *sched.Permit
 }
 
 func (q *readQueue) newFetcher(who rights.User, size int) fetcher {
 	svc := q.reads.svc
-	pace := svc.replayPace.Reader(func() { svc.Limits.Reached(limits.ReplayBytes) })
-	pace.IsSparse = size != wholeFetch
-	return fetcher{queue: q, size: size, pace: pace, cpu: svc.permit(who, listPriority{})}
+	return fetcher{queue: q, size: size, ticket: svc.Limits.Fetches.NewTicket(), cpu: svc.permit(who, listPriority{})}
 }
 
 // replay is Backend.Replay, whose before must call beginFetch. It ends with the queue's epoch.
@@ -42,8 +39,9 @@ func (f *fetcher) replay(ctx context.Context, from bridge.Offset, before func(co
 	}
 	// The Backend fetches and decodes in one call, and only the decoding needs the CPU.
 	computing := waitctx.OnResume(f.cpu.UntilWait(ctx), f.cpu.Yield)
-	return q.reads.svc.Backend.Replay(computing, q.tp, from, f.size, before, func(fetched bridge.Replayed) error {
-		f.pace.Read(replayedBytes(fetched))
+	opts := bridge.FetchOptions{Bytes: f.size, Before: before, Ticket: f.ticket}
+	return q.reads.svc.Backend.Replay(computing, q.tp, from, opts, func(fetched bridge.Replayed) error {
+		f.ticket.Read(replayedBytes(fetched))
 		counter.Add(int64(fetched.Fetched))
 		if ctx.Err() != nil { // The Backend has then not waited for schemas, so keys and values may be undecoded.
 			return ctx.Err()
@@ -58,31 +56,15 @@ func (f *fetcher) replay(ctx context.Context, from bridge.Offset, before func(co
 	})
 }
 
-// beginFetch waits for the permits and the rate limit. The previous fetch must have ended.
-func (f *fetcher) beginFetch(ctx context.Context, who rights.User, isLong bool) error {
-	reads, svc := f.queue.reads, f.queue.reads.svc
-	f.cpu.Class, f.cpu.KeepsClass, f.cpu.Began = sched.ShortRead, true, mono.Now()
+// beginFetch sets the priority with which the next fetch is decoded. The previous fetch must have ended.
+func (f *fetcher) beginFetch(request *fetchqueue.Request, isLong bool) {
+	f.cpu.Class, f.cpu.KeepsClass, f.cpu.Began = sched.ShortRead, true, request.Asked()
 	if isLong {
-		f.cpu.Class = sched.LongRead
-		release, err := reads.longFetches.Acquire(ctx, who, svc.replayWaits)
-		if err != nil {
-			return err
-		}
-		f.permits = append(f.permits, release)
+		f.cpu.Class, f.cpu.Began = sched.LongRead, mono.Now()
 	}
-	release, err := svc.replays.Acquire(ctx, who, svc.replayWaits)
-	if err != nil {
-		return err
-	}
-	f.permits = append(f.permits, release)
-	return f.pace.Before(ctx)
 }
 
 func (f *fetcher) endFetch() {
 	f.cpu.Release()
-	f.pace.End()
-	for _, release := range f.permits {
-		release()
-	}
-	f.permits = f.permits[:0]
+	f.ticket.End()
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/waitctx"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/wsedge/internal/stack"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
@@ -42,9 +42,10 @@ type subjectReads struct {
 
 // An ownFetch brings a subject's records between two positions. It keeps no others, so many fit into memory.
 type ownFetch struct {
-	after bridge.Position
-	upTo  bridge.Position // This is the plan until done is closed. sharedReads.mu guards it.
-	done  chan struct{}
+	after  bridge.Position
+	upTo   bridge.Position // This is the plan until done is closed. sharedReads.mu guards it.
+	done   chan struct{}
+	ticket *fetchqueue.Ticket // It is nil once done is closed. sharedReads.mu guards it.
 	// These are set before done is closed.
 	batches []*sharedBatch
 	err     error
@@ -80,12 +81,30 @@ func (r *LogReader) leaveSubject() {
 	s.readers--
 	if s.readers == 0 {
 		s.cancel()
-		s.remove(func(f *ownFetch) bool { return f.batches == nil })
+		s.fetches = slices.DeleteFunc(s.fetches, func(f *ownFetch) bool { return f.batches == nil })
+		s.dropIfUnused()
 	}
 }
 
-func (s *subjectReads) remove(test func(*ownFetch) bool) {
-	s.fetches = slices.DeleteFunc(s.fetches, test)
+// forget removes a fetch, unless it is gone already. It moves the shorter side of the list, because a long replay has
+// tens of thousands, of which the first are evicted first.
+func (s *subjectReads) forget(f *ownFetch) {
+	i := sort.Search(len(s.fetches), func(i int) bool { return !f.after.After(s.fetches[i].after) })
+	for i < len(s.fetches) && s.fetches[i] != f && s.fetches[i].after == f.after {
+		i++
+	}
+	switch {
+	case i == len(s.fetches) || s.fetches[i] != f:
+	case i < len(s.fetches)/2:
+		copy(s.fetches[1:], s.fetches[:i])
+		s.fetches[0], s.fetches = nil, s.fetches[1:]
+	default:
+		s.fetches = slices.Delete(s.fetches, i, i+1)
+	}
+	s.dropIfUnused()
+}
+
+func (s *subjectReads) dropIfUnused() {
 	if s.readers == 0 && len(s.fetches) == 0 && s.queue.subjects[s.subjectKey] == s {
 		delete(s.queue.subjects, s.subjectKey)
 		s.queue.dropIfUnused()
@@ -101,12 +120,17 @@ func (s *subjectReads) find(c port.Candidate) (*ownFetch, int) {
 	return nil, i
 }
 
-// awaitOwn waits for the fetch of the reader's next candidate, and makes it r.fetch.
-func (r *LogReader) awaitOwn(ctx context.Context) error {
+// awaitOwn waits for the fetch of the reader's next candidate, and makes it r.fetch. It returns without that fetch when
+// orElse is closed, which may be nil.
+func (r *LogReader) awaitOwn(ctx context.Context, orElse <-chan struct{}) error {
 	r.cpu.Release()
-	f := r.request()
-	if err := waitctx.Closed(ctx, f.done); err != nil {
-		return err
+	f := r.requestOwn()
+	select {
+	case <-f.done:
+	case <-orElse:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 	r.fetch = f
 	if f.isShort {
@@ -115,11 +139,10 @@ func (r *LogReader) awaitOwn(ctx context.Context) error {
 	return f.err
 }
 
-// request returns the fetch of the reader's next candidate, and starts it if need be. It also reads ahead, but not for
-// a slow client, whose records would be evicted first, and only while that leaves half of the permits to others.
-func (r *LogReader) request() (first *ownFetch) {
-	reads := r.reads
-	mayReadAhead := r.pace == paceFast && !reads.svc.replays.HasWaiters(r.who)
+// requestOwn returns the fetch of the reader's next candidate, and starts it if need be. It also reads ahead, but not
+// for a slow client, whose records would be evicted first, and not for a request that may yet be refused.
+func (r *LogReader) requestOwn() (first *ownFetch) {
+	reads, mayReadAhead := r.reads, r.pace == paceFast && r.request.HasBegun()
 	reads.mu.Lock()
 	defer reads.mu.Unlock()
 	s, list := r.subjectReads(), r.ahead.List
@@ -129,9 +152,12 @@ func (r *LogReader) request() (first *ownFetch) {
 	for fetches, bytes := 0, 0.0; len(list) > 0 && fetches < r.readAhead && bytes < wholeFetchBytes; fetches++ {
 		run := s.queue.sizes.nextRun(list, r.maxGap)
 		f, i := s.find(list[0])
+		isLong, isNew := r.isLong(run), first == nil || list[0].After.After(r.requested)
 		// A fetch that has failed or was evicted is repeated only when the reader needs it.
-		if f == nil && (first == nil || list[0].After.After(r.requested)) {
-			f = s.start(r, i, run)
+		if f == nil && isNew {
+			f = s.start(r, i, run, isLong)
+		} else if isNew && f.ticket != nil {
+			f.ticket.Add(r.request, isLong)
 		}
 		passed := run.list[len(run.list)-1].After
 		if f != nil {
@@ -141,32 +167,37 @@ func (r *LogReader) request() (first *ownFetch) {
 			r.requested = passed
 		}
 		first, bytes, list = cmp.Or(first, f), bytes+run.bytes, candidatesAfter(list[1:], passed)
-		if !mayReadAhead || run.mayOverlap || reads.ownFetches >= reads.svc.Limits.Replays/2 {
+		if !mayReadAhead || run.mayOverlap || isLong && reads.svc.Limits.Fetches.HasLongBacklog() {
 			break
 		}
 	}
 	return first
 }
 
+// isLong reports whether the reader is known to need many fetches, or many large ones.
+func (r *LogReader) isLong(next run) bool {
+	isLarge := next.size > maxShortFetch || len(r.ahead.List) >= fetchqueue.ShortFetches
+	return r.request.IsLong() || isLarge && min(r.needs, r.end-r.offset) > maxShortReplay
+}
+
 // start starts the fetch of a run for a reader, and inserts it at an index.
-func (s *subjectReads) start(r *LogReader, i int, run run) *ownFetch {
-	reads, ctx, who := r.reads, s.ctx, r.who
-	f := &ownFetch{after: run.list[0].Before, upTo: run.list[len(run.list)-1].After, done: make(chan struct{})}
+func (s *subjectReads) start(r *LogReader, i int, run run, isLong bool) *ownFetch {
+	reads, ctx, request, fetcher := r.reads, s.ctx, r.request, s.queue.newFetcher(r.who, run.size)
+	f := &ownFetch{after: run.list[0].Before, upTo: run.list[len(run.list)-1].After, done: make(chan struct{}), ticket: fetcher.ticket}
+	f.ticket.Add(request, isLong)
 	s.fetches = slices.Insert(s.fetches, i, f)
-	reads.ownFetches++
-	isLong := run.size > maxShortFetch && min(r.needs, r.end-r.offset) > maxShortReplay
 	fetch := func() {
 		stack.Grow()
-		fetcher := s.queue.newFetcher(who, run.size)
 		own := subject.Subject{Kind: s.kind, Key: []byte(s.key)}
 		at, lacksSchema := f.after, false
 		var batches []*sharedBatch
-		err := fetcher.replay(ctx, run.list[0].Offset, func(ctx context.Context) error {
+		err := fetcher.replay(ctx, run.list[0].Offset, func(context.Context) error {
 			fetcher.endFetch()
 			if !run.list[0].After.After(at) { // The rest of the run is left to fetches that begin at its candidates.
 				return bridge.ErrStop
 			}
-			return fetcher.beginFetch(ctx, who, isLong)
+			fetcher.beginFetch(request, isLong)
+			return nil
 		}, func(fetched bridge.Replayed) error {
 			if fetched.At.After(at) {
 				batches, at = append(batches, newSharedBatch(at, only(own, fetched))), fetched.At
@@ -193,20 +224,22 @@ func (s *subjectReads) start(r *LogReader, i int, run run) *ownFetch {
 // finish gives a fetch's result to its readers, and keeps it for later ones.
 func (s *subjectReads) finish(f *ownFetch, batches []*sharedBatch, lacksSchema bool, err error) {
 	reads, size, planned := s.queue.reads, ownFetchBytes, f.upTo
+	if q := s.queue; q.sized != nil && q.sizes.isKnown() {
+		defer close(q.sized)
+		q.sized = nil
+	}
 	defer close(f.done)
-	reads.ownFetches--
 	for _, batch := range batches {
 		f.upTo, size = batch.At, size+batch.size
 	}
-	f.batches, f.isShort = batches, planned.After(f.upTo)
+	f.batches, f.isShort, f.ticket = batches, planned.After(f.upTo), nil
 	if len(batches) == 0 {
 		f.err = cmp.Or(err, ErrNotYet)
 	}
-	forget := func() { s.remove(func(other *ownFetch) bool { return other == f }) }
 	if f.err != nil || lacksSchema { // The registry may have answered by the time that a later reader comes.
-		forget()
+		s.forget(f)
 	} else {
-		reads.recentOwn.add(&reads.mu, size, forget)
+		reads.recentOwn.add(&reads.mu, size, func() { s.forget(f) })
 	}
 }
 

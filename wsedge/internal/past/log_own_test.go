@@ -15,8 +15,8 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
-	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/wsedge/limits"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 	"github.com/tidewire/tidewire/wsedge/subject"
@@ -39,7 +39,7 @@ func newIndexedRoom(t *testing.T, keys, each bridge.Offset) (*room, *indexedTopi
 	topic := &indexedTopic{keys: keys, records: keys * each, perBatch: 32, value: make([]byte, 512)}
 	topic.delay = func(bridge.Offset) time.Duration { return 2 * time.Millisecond }
 	r.svc.Backend = topic
-	r.svc.replayPace = limits.NewReplayRate(128<<20, mono.Now) // The default depends on the machine's cores.
+	r.setRate(128 << 20) // The default depends on the machine's cores.
 	r.log.Reset(beforeOffset(topic.records))
 	return r, topic
 }
@@ -74,12 +74,13 @@ func (k *indexedTopic) Earlier(_ context.Context, _ bridge.TopicPartition, key [
 }
 
 // Replay answers as Kafka does: from the start of a batch, with that one whole, and then up to the limit.
-func (k *indexedTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, bytes int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (k *indexedTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, opts bridge.FetchOptions, emit func(bridge.Replayed) error) error {
+	bytes := opts.Bytes
 	if bytes == wholeFetch {
 		bytes = wholeFetchBytes
 	}
 	for {
-		if err := before(ctx); err != nil {
+		if err := fetchtest.StartFetch(ctx, opts); err != nil {
 			return err
 		}
 		k.fetches.Add(1)
@@ -90,6 +91,7 @@ func (k *indexedTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from
 		case <-ctx.Done():
 		}
 		k.underWay.Add(-1)
+		opts.Ticket.Answered(fetchqueue.Good)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -119,7 +121,7 @@ func keySubject(key bridge.Offset) *protocol.Subject {
 // each, and says whether the reader pauses there.
 func (k *indexedTopic) resume(ctx context.Context, r *room, key, from bridge.Offset, after func(*LogReader) (pause time.Duration)) error {
 	own := keySubject(key)
-	reader := r.svc.NewLogReader(rights.User{}, r.log, own)
+	reader := r.svc.NewLogReader(rights.User{}, r.newRequest(), r.log, own)
 	defer reader.Close()
 	reader.Seek(beforeOffset(from), &bridge.Resolution{Offset: from}, HeadEpoch(r.log))
 	want, pause := k.candidates(own.Key, from, k.records).List, time.Duration(0)
@@ -174,7 +176,7 @@ func (r *room) wantIdle() {
 	reads := r.svc.reads
 	reads.mu.Lock()
 	defer reads.mu.Unlock()
-	permits := reads.keptBatches.InUse() + reads.longFetches.InUse() + r.svc.replays.InUse() + reads.ownFetches
+	permits := reads.keptBatches.InUse() + r.svc.Limits.Fetches.PermitsHeld()
 	if bytes := reads.recentOwn.bytes + reads.recentScans.bytes; len(reads.queues) > 0 || bytes > 0 || permits > 0 {
 		r.t.Errorf("%d queues, %d bytes and %d permits are left", len(reads.queues), bytes, permits)
 	}
@@ -302,7 +304,7 @@ func TestAReaderThatLeavesCancelsItsFetches(t *testing.T) {
 			})
 		}
 		time.Sleep(2 * time.Second)
-		if n := topic.underWay.Load(); n != maxReadAhead {
+		if n := topic.underWay.Load(); n != fetchqueue.FirstWidth {
 			t.Errorf("the second reader has %d fetches under way", n)
 		}
 		readers.Wait()
@@ -326,7 +328,7 @@ func TestReadingAheadLeavesHalfOfThePermits(t *testing.T) {
 			go func() { _ = topic.resume(ctx, r, key*100, 0, nil) }()
 		}
 		time.Sleep(time.Second)
-		if n := r.svc.Fetches(); n > r.svc.Limits.Replays/2+readers {
+		if n := r.svc.Limits.Fetches.PermitsHeld(); n > r.svc.Limits.Replays/2+readers {
 			t.Errorf("%d readers hold %d permits", readers, n)
 		}
 	})

@@ -19,7 +19,7 @@ import (
 //   - Slow readers have separate passes. Each needs just one fetch before it pauses again, and would otherwise wait for
 //     a whole pass of the others each time.
 //
-// A permit covers one fetch, so the passes of all partitions take turns.
+// Each fetch has the place of the oldest reader that waits for it, and long passes take turns (see fetchqueue).
 //
 // A pass itself goes through a batch for its readers. If it woke hundreds of goroutines for that,
 // Raft and live records would queue behind them in Go's scheduler.
@@ -58,6 +58,8 @@ func (q *readQueue) recordsLeft(from bridge.Offset) bridge.Offset { return max(1
 
 // needs returns about how many records a group has yet to go through.
 func (q *readQueue) needs(g *readerGroup) bridge.Offset { return min(g.needs, q.recordsLeft(g.offset)) }
+
+func (q *readQueue) isLong(g *readerGroup) bool { return q.needs(g) > maxShortReplay }
 
 // isWorthWaiting reports whether a group should wait while a pass goes through so many records of no use to it.
 func (q *readQueue) isWorthWaiting(g *readerGroup, records bridge.Offset) bool {
@@ -102,8 +104,12 @@ func (p *pass) goesOnFor(g *readerGroup) bool {
 	return true
 }
 
-func (q *readQueue) hasPassFor(g *readerGroup) bool {
-	return slices.ContainsFunc(q.passes, func(p *pass) bool { return p.isAwaitedBy(g) })
+// passFor returns a pass for which a group waits, or nil.
+func (q *readQueue) passFor(g *readerGroup) *pass {
+	if i := slices.IndexFunc(q.passes, func(p *pass) bool { return p.isAwaitedBy(g) }); i >= 0 {
+		return q.passes[i]
+	}
+	return nil
 }
 
 // hasPassBehind reports whether a reader would wait for a pass that has yet to reach it.
@@ -125,7 +131,7 @@ func (q *readQueue) earliest(test func(*readerGroup) bool) (first *readerGroup) 
 // startPasses starts passes until each group has one to wait for.
 func (q *readQueue) startPasses() {
 	for {
-		g := q.earliest(func(g *readerGroup) bool { return !q.hasPassFor(g) })
+		g := q.earliest(func(g *readerGroup) bool { return q.passFor(g) == nil })
 		if g == nil {
 			return
 		}
@@ -134,7 +140,7 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{fetcher: q.newFetcher(g.who, wholeFetch), isSlow: g.isSlow, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset}
+	p := &pass{fetcher: q.newFetcher(g.oldest.who, wholeFetch), isSlow: g.isSlow, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
@@ -195,24 +201,27 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 	return g != nil
 }
 
-// beforeFetch waits for the permits and the rate limit, if a reader wants the next records.
-func (p *pass) beforeFetch(ctx context.Context) error {
-	q, reads := p.queue, p.queue.reads
+// beforeFetch prepares the next fetch, if a reader wants the next records.
+func (p *pass) beforeFetch(context.Context) error {
+	q := p.queue
 	p.endFetch()
-	reads.mu.Lock()
+	q.reads.mu.Lock()
+	defer q.reads.mu.Unlock()
+	defer q.startPasses()
 	g := q.groups[groupKey{p.at, p.isSlow}]
-	if !p.goesOnFor(g) {
-		g = nil
-	}
-	p.isFetching = g != nil
+	p.isFetching = p.goesOnFor(g)
 	p.fetches++
-	isLong := g != nil && q.needs(g) > maxShortReplay
-	q.startPasses()
-	reads.mu.Unlock()
-	if g == nil {
+	if !p.isFetching {
 		return errNobodyWaits
 	}
-	return p.beginFetch(ctx, g.who, isLong)
+	p.beginFetch(g.oldest.request, q.isLong(g))
+	p.ticket.Assign(g.oldest.request, q.isLong(g))
+	for r := range g.readers {
+		if !r.request.HasBegun() {
+			p.ticket.Add(r.request, q.isLong(g))
+		}
+	}
+	return nil
 }
 
 // emit hands a batch to its readers.

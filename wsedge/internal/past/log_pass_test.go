@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 )
 
 // slowTopic has a short record at each offset, in epoch 2. A fetch has ten and takes a tenth of a second.
@@ -17,9 +18,9 @@ type slowTopic struct {
 	fetches *atomic.Int32
 }
 
-func (s slowTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (s slowTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, opts bridge.FetchOptions, emit func(bridge.Replayed) error) error {
 	for {
-		if err := before(ctx); err != nil {
+		if err := fetchtest.StartFetch(ctx, opts); err != nil {
 			return err
 		}
 		s.fetches.Add(1)

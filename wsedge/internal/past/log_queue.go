@@ -15,19 +15,15 @@ import (
 // them, the fetches for single subjects, and the batches that were fetched last.
 //
 // The memory of batches has three limits: maxRecentBytes for each recentList, a fetch for each permit of
-// Service.replays, and a batch for each permit of keptBatches.
+// package fetchqueue, and a batch for each permit of keptBatches.
 type sharedReads struct {
-	svc *Service
-	// longFetches has half as many permits as Service.replays, so a short replay finds one of those free, and few fetches
-	// before it at the rate limit.
-	longFetches *limiter.FairSemaphore[rights.User]
+	svc         *Service
 	keptBatches *limiter.FairSemaphore[rights.User] // see keptBatch
 
 	scanned, indexed atomic.Int64 // These count bytes for Service.ReplayedBytes.
 
-	mu         sync.Mutex
-	queues     map[queueKey]*readQueue
-	ownFetches int // So many have not ended yet.
+	mu     sync.Mutex
+	queues map[queueKey]*readQueue
 	// Each kind of fetch has its own list, so that a scan does not evict what a subject's readers are about to take.
 	recentScans, recentOwn recentList
 }
@@ -56,6 +52,7 @@ type readQueue struct {
 
 	subjects map[subjectKey]*subjectReads
 	sizes    batchSizes
+	sized    chan struct{} // The first ownFetch that ends with known sizes closes it, and sets it to nil.
 }
 
 // A readerGroup is the readers that wait for the same records. It is never empty.
@@ -63,7 +60,7 @@ type readerGroup struct {
 	groupKey
 	offset  bridge.Offset // where to fetch them
 	needs   bridge.Offset // the least LogReader.needs of its readers
-	who     rights.User   // whose permit the fetch takes
+	oldest  *LogReader    // The fetch has the place of its request. It may have left the group.
 	readers map[*LogReader]struct{}
 }
 
@@ -75,7 +72,6 @@ type groupKey struct {
 func newSharedReads(svc *Service) *sharedReads {
 	return &sharedReads{
 		svc: svc, queues: make(map[queueKey]*readQueue),
-		longFetches: limiter.NewFairSemaphore[rights.User](max(1, svc.Limits.Replays/2)),
 		keptBatches: limiter.NewFairSemaphore[rights.User](svc.Limits.Replays),
 	}
 }
@@ -105,7 +101,7 @@ func (s *sharedReads) queueOf(r *LogReader) *readQueue {
 	q := s.queues[key]
 	if q == nil {
 		q = &readQueue{
-			queueKey: key, reads: s, tp: r.tp,
+			queueKey: key, reads: s, tp: r.tp, sized: make(chan struct{}),
 			groups: make(map[groupKey]*readerGroup), subjects: make(map[subjectKey]*subjectReads),
 		}
 		s.queues[key] = q
@@ -118,14 +114,19 @@ func (q *readQueue) enqueue(r *LogReader) {
 	place := r.place()
 	g := q.groups[place]
 	if g == nil {
-		g = &readerGroup{groupKey: place, needs: r.needs, who: r.who, readers: make(map[*LogReader]struct{})}
+		g = &readerGroup{groupKey: place, needs: r.needs, oldest: r, readers: make(map[*LogReader]struct{})}
 		q.groups[place] = g
 	}
 	g.offset, g.needs = max(g.offset, r.offset), min(g.needs, r.needs)
+	if r.request.Asked() < g.oldest.request.Asked() {
+		g.oldest = r
+	}
 	r.wait = waitQueued
 	g.readers[r] = struct{}{}
-	if !q.hasPassFor(g) {
+	if p := q.passFor(g); p == nil {
 		q.startPass(g)
+	} else if !r.request.HasBegun() {
+		p.ticket.Add(r.request, p.at != g.at || q.isLong(g))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -28,6 +29,7 @@ type LogReader struct {
 	// Set once.
 	reads   *sharedReads
 	who     rights.User
+	request *fetchqueue.Request
 	log     *cache.Log
 	tp      bridge.TopicPartition
 	subject *protocol.Subject
@@ -91,9 +93,9 @@ var (
 func HeadEpoch(log *cache.Log) bridge.Epoch { return log.Bounds().Head.Epoch }
 
 // NewLogReader returns a reader of a subject in one partition. Seek must follow.
-func (svc *Service) NewLogReader(who rights.User, log *cache.Log, subject *protocol.Subject) *LogReader {
+func (svc *Service) NewLogReader(who rights.User, request *fetchqueue.Request, log *cache.Log, subject *protocol.Subject) *LogReader {
 	return &LogReader{
-		reads: svc.reads, who: who, log: log, subject: subject, got: make(chan error, 1),
+		reads: svc.reads, who: who, request: request, log: log, subject: subject, got: make(chan error, 1),
 		tp:  bridge.TopicPartition{Topic: log.Topic(), Partition: log.Partition()},
 		cpu: svc.permit(who, listPriority{}), needs: math.MaxInt32, readAhead: maxReadAhead, maxGap: minFetchBytes,
 	}
@@ -234,7 +236,7 @@ func (r *LogReader) next(ctx context.Context) (*sharedBatch, error) {
 		}
 	}
 	if r.isSparse() {
-		err := r.awaitOwn(ctx)
+		err := r.awaitOwn(ctx, r.request.WillBegin()) // The reader then comes here again, and reads ahead.
 		return r.fetch.batchAfter(r.at), err
 	}
 	batch = r.reads.recentOrEnqueue(r)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -20,9 +21,9 @@ type endlessTopic struct{ oneTopic }
 
 const hangingOffset = 1 << 20
 
-func (endlessTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, _ int, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+func (endlessTopic) Replay(ctx context.Context, _ bridge.TopicPartition, from bridge.Offset, opts bridge.FetchOptions, emit func(bridge.Replayed) error) error {
 	for {
-		if err := before(ctx); err != nil {
+		if err := fetchtest.StartFetch(ctx, opts); err != nil {
 			return err
 		}
 		if from == hangingOffset {
@@ -55,7 +56,7 @@ func newEndlessRoom(t *testing.T) *room {
 
 // readerAt returns a reader whose position was resolved to an offset.
 func (r *room) readerAt(at bridge.Position, offset bridge.Offset) *LogReader {
-	reader := r.svc.NewLogReader(rights.User{}, r.log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "t"})
+	reader := r.svc.NewLogReader(rights.User{}, r.newRequest(), r.log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "t"})
 	reader.Seek(at, &bridge.Resolution{Verdict: bridge.FromKafka, Offset: offset, At: beforeOffset(offset)}, HeadEpoch(r.log))
 	return reader
 }
@@ -95,7 +96,7 @@ func TestSharedReadsAreBounded(t *testing.T) {
 		time.Sleep(recentTime)
 		reads.mu.Lock()
 		defer reads.mu.Unlock()
-		permits := reads.keptBatches.InUse() + reads.longFetches.InUse() + r.svc.replays.InUse()
+		permits := reads.keptBatches.InUse() + r.svc.Limits.Fetches.PermitsHeld()
 		if len(reads.queues) > 0 || reads.recentScans.bytes > 0 || permits > 0 {
 			t.Errorf("%d queues, %d bytes and %d permits are left", len(reads.queues), reads.recentScans.bytes, permits)
 		}
@@ -158,7 +159,7 @@ func TestLongPassesShareTheCPU(t *testing.T) {
 		for partition := range int32(4) {
 			log := r.svc.Cache.Log("other", partition)
 			log.Reset(beforeOffset(hangingOffset))
-			reader := r.svc.NewLogReader(rights.User{}, log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "other"})
+			reader := r.svc.NewLogReader(rights.User{}, r.newRequest(), log, &protocol.Subject{Kind: protocol.TopicPattern, Topic: "other"})
 			reader.Seek(beforeOffset(0), &bridge.Resolution{Verdict: bridge.FromKafka}, HeadEpoch(log))
 			reader.end = hangingOffset
 			readers.Go(func() {

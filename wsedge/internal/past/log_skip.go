@@ -55,9 +55,12 @@ func (r *LogReader) choose(ctx context.Context) error {
 	}
 	r.reads.mu.Lock()
 	defer r.reads.mu.Unlock()
-	if !r.hasFetched && !r.subjectReads().queue.sizes.isKnown() { // The first fetch shows how large the batches are.
+	// Anybody's first fetch shows how large the batches are. If each reader of a crowd waited for its own, they would
+	// choose one after the other, and none would know of the others' demand.
+	if q := r.subjectReads().queue; !r.hasFetched && !q.sizes.isKnown() {
+		sized := q.sized
 		r.reads.mu.Unlock()
-		err := r.awaitOwn(ctx)
+		err := r.awaitOwn(ctx, sized)
 		r.reads.mu.Lock()
 		if err != nil {
 			return err

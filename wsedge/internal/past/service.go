@@ -13,7 +13,6 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/limiter"
-	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -25,17 +24,16 @@ import (
 type Service struct {
 	Config
 
-	cpu        *sched.Scheduler
-	replayPace *limits.ReplayRate
-	reads      *sharedReads
-	merges     atomic.Int64 // the calls of Merge that are under way
+	cpu      *sched.Scheduler
+	reads    *sharedReads
+	merges   atomic.Int64 // the calls of Merge that are under way
+	searches atomic.Int64 // So many searches read beyond the cache.
 
 	// The semaphores are separate so that work that waits for one resource, such as a slow broker, does not block work
 	// that needs only another.
-	replays                        *limiter.FairSemaphore[rights.User] // one for each fetch from Kafka
 	timeLookups                    *limiter.FairSemaphore[rights.User] // see maxTimeLookups
 	timedHistories, largeHistories *limiter.FairSemaphore[rights.User] // see history.go
-	searches                       *limiter.FairSemaphore[rights.User] // see maxSearches
+	lookups                        *limiter.FairSemaphore[rights.User] // see maxLookups
 	large                          *limiter.FairSemaphore[rights.User] // one for each large list that is being read
 	pages, fetchingPages           *limiter.FairSemaphore[rights.User] // see pagePermit
 	etags                          *limiter.FairSemaphore[rights.User] // one for each long list whose keys are in memory for its ETag
@@ -92,9 +90,8 @@ type Backend interface {
 	// Replay reads records from Kafka with their positions, starting at an offset. It continues
 	// with new records until emit returns an error; bridge.ErrStop ends it without one. Repeated
 	// records that the ledger dropped are left out. If Kafka no longer has the offset, it returns a
-	// *bridge.OffsetOutOfRangeError. before is called before each fetch, and its error ends the
-	// replay. A fetch has at most so many bytes, but at least one record batch. With 0 it has a megabyte.
-	Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, bytes int, before func(context.Context) error, emit func(bridge.Replayed) error) error
+	// *bridge.OffsetOutOfRangeError.
+	Replay(ctx context.Context, tp bridge.TopicPartition, from bridge.Offset, opts bridge.FetchOptions, emit func(bridge.Replayed) error) error
 	// Candidates says how far a reader of a key or prefix may skip from its position, after which no record has a lower
 	// offset than from. If the node cannot tell, the answer is to scan.
 	Candidates(ctx context.Context, tp bridge.TopicPartition, key []byte, isPrefix bool, at bridge.Position, from bridge.Offset) port.Candidates
@@ -124,8 +121,6 @@ func New(cfg Config) *Service {
 	svc := &Service{
 		Config:         cfg,
 		cpu:            cfg.Limits.CPU,
-		replays:        limiter.NewFairSemaphore[rights.User](cfg.Limits.Replays),
-		replayPace:     limits.NewReplayRate(cfg.Limits.ReplayBytes, mono.Now),
 		large:          limiter.NewFairSemaphore[rights.User](maxLargeLists),
 		pages:          limiter.NewFairSemaphore[rights.User](maxPages),
 		fetchingPages:  limiter.NewFairSemaphore[rights.User](maxPages),
@@ -134,7 +129,7 @@ func New(cfg Config) *Service {
 		prefetches:     limiter.NewFairSemaphore[rights.User](maxPrefetches),
 		keyScans:       limiter.NewFairSemaphore[rights.User](scans),
 		timeLookups:    limiter.NewFairSemaphore[rights.User](maxTimeLookups),
-		searches:       limiter.NewFairSemaphore[rights.User](maxSearches),
+		lookups:        limiter.NewFairSemaphore[rights.User](maxLookups),
 		timedHistories: limiter.NewFairSemaphore[rights.User](maxTimedHistories),
 		largeHistories: limiter.NewFairSemaphore[rights.User](maxLargeHistories),
 	}
@@ -159,11 +154,6 @@ func (svc *Service) Ready(ctx context.Context, topic string) (bridge.TopicView, 
 	}
 	return view, nil
 }
-
-// Fetches returns how many fetches from Kafka are under way.
-func (svc *Service) Fetches() int { return svc.replays.InUse() }
-
-func (svc *Service) replayWaits() { svc.Limits.Reached(limits.Replays) }
 
 // recordBytes is what a record costs in addition to its bytes.
 const recordBytes = 64

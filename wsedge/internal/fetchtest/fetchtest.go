@@ -1,0 +1,17 @@
+// Package fetchtest lets the fake backends of tests wait for their fetches as package kafkaio does.
+package fetchtest
+
+import (
+	"context"
+
+	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
+)
+
+// StartFetch prepares a replay's next fetch, and waits for its turn at the only broker.
+func StartFetch(ctx context.Context, opts bridge.FetchOptions) error {
+	if err := opts.Before(ctx); err != nil {
+		return err
+	}
+	return opts.Ticket.Start(ctx, fetchqueue.Fetch{Broker: "kafka:9092"})
+}
