@@ -24,6 +24,7 @@ import (
 // client, which only the replayer and the test use.
 type farBroker struct {
 	t        *testing.T
+	fake     *kafkatest.FakeCluster
 	addr     string
 	client   *Client
 	replayer *Replayer
@@ -46,9 +47,9 @@ func (c countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-func newFarBroker(t *testing.T, opts ...kfake.Opt) *farBroker {
-	c := kafkatest.Fake(t, append(opts, kfake.NumBrokers(1), kfake.SeedTopics(1, "far"), kfake.SleepOutOfOrder())...)
-	b := &farBroker{t: t, addr: c.Brokers()[0]}
+func newFarBroker(t *testing.T) *farBroker {
+	c := kafkatest.Fake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "far"), kfake.SleepOutOfOrder())
+	b := &farBroker{t: t, fake: c, addr: c.Brokers()[0]}
 	b.delay.Store(int64(50 * time.Millisecond))
 	c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
@@ -108,6 +109,19 @@ func (b *farBroker) burst(n int, stay time.Duration, want error) {
 		})
 	}
 	replays.Wait()
+}
+
+// showPolicy gives the topic a cleanup.policy.
+func (b *farBroker) showPolicy(policy string) {
+	b.fake.ControlKey(int16(kmsg.DescribeConfigs), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		b.fake.KeepControl()
+		res := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+		res.Resources = []kmsg.DescribeConfigsResponseResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "far",
+			Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: cleanupPolicy, Value: &policy}},
+		}}
+		return res, nil, true
+	})
 }
 
 func (b *farBroker) width() int { return b.replayer.Queues().Brokers()[0].Width }
@@ -249,7 +263,8 @@ func TestOnlyAnOverloadNarrowsTheQueue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simnet.Bubble(t, func(t *testing.T) {
-				b := newFarBroker(t, kfake.BrokerConfigs(map[string]string{"log.cleanup.policy": c.policy}))
+				b := newFarBroker(t)
+				b.showPolicy(c.policy)
 				b.isEmpty.Store(true)
 				b.stable.Store(c.stable)
 				b.delay.Store(int64(c.delay))

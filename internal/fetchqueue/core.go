@@ -91,6 +91,8 @@ func (c *core) insert(t *Ticket) {
 	}
 	if len(t.flow.order) == 0 {
 		c.active = append(c.active, t.flow)
+		// Each fetch under way may be the first of a search like this one.
+		t.flow.burst = burst{began: t.queuedAt, promised: t.flow.running * t.request.expected}
 	}
 	t.flow.add(t)
 	if t.flow.class == long {
@@ -275,6 +277,7 @@ func (c *core) answered(t *Ticket, outcome Outcome, now int64) {
 	case Overloaded:
 		b.width.halve(t.round, now)
 	case Good:
+		t.flow.burst.answered++
 		if slices.ContainsFunc(c.active, func(f *flow) bool { return f.broker == b && f.class != tail && f.isFull() }) {
 			b.width.grow(now)
 		}
@@ -317,14 +320,23 @@ func (c *core) end(t *Ticket, now int64) {
 	t.state = idle
 }
 
-// refuse counts the refusal of a search for the broker in whose queue it waits.
-func (c *core) refuse(r *Request, now int64) {
+// refuse decides about a search whose patience has ended, and reports whether it is refused. Otherwise it has begun.
+func (c *core) refuse(r *Request, now int64) bool {
 	f := r.waitsIn
-	if f == nil {
-		return
+	switch {
+	case r.HasBegun():
+		return false
+	case r.isRefused || f == nil:
+	case f.class == search && f.burst.hasRoomFor(r, now):
+		f.burst.promised += r.expected
+		r.begin(r.asked.time, now)
+		return false
+	default:
+		f.broker.refusals++
+		if c.waitsForBroker(f, now) {
+			f.broker.refusedAt = now
+		}
 	}
-	f.broker.refusals++
-	if c.waitsForBroker(f, now) {
-		f.broker.refusedAt = now
-	}
+	r.isRefused = true
+	return true
 }

@@ -19,13 +19,14 @@
 //  4. While other users wait, one user gets at most every second turn, and goes to the end of the queue after each
 //     [userBurst] of requests. A user holds at most half of the permits.
 //
-// A search that has no fetch after [Patience] is refused, when it has cost Kafka nothing: see [Request.Await]. The
-// queues have no limit of their own, because each waiting fetch belongs to a replay or a search, which the edge limits.
+// A search that has no fetch after [Patience] is refused, when it has cost Kafka nothing: see [Request.Await], and
+// [burst] for the exception. The queues have no limit of their own, because each waiting fetch belongs to a replay or
+// an op, which the edge limits.
 //
 // # The width
 //
 // A broker's width is its number of places. It grows while fetches wait and answers are good, and halves at each sign of
 // overload, as TCP's congestion window does. See width.go.
 //
-// core.go, flow.go and width.go make the decisions, and have no clock, lock or goroutine.
+// core.go, flow.go, burst.go and width.go make the decisions, and have no clock, lock or goroutine.
 package fetchqueue

@@ -38,6 +38,8 @@ type flow struct {
 	lastBytes int // The flow's last answer had so many bytes.
 	running   int // So many of its fetches have a place.
 
+	burst burst
+
 	users    map[sched.User]*userQueue
 	order    rankHeap[*userQueue]
 	lastUser sched.User // The last fetch that has started was this user's.
@@ -113,6 +115,7 @@ func (f *flow) take(q *userQueue, now int64) *Ticket {
 	t := q.tickets[0]
 	if !t.isUnderWay() {
 		t.request.begin(q.rank.time, now)
+		f.burst.promised += t.request.expected
 		q.begun++
 		if q.begun%userBurst == 0 {
 			q.floor = now

@@ -18,8 +18,6 @@ const (
 	Patience = 3 * time.Second
 	// minPatience lets a search that has spent its patience on something else still start if the queue is short.
 	minPatience = 250 * time.Millisecond
-	// RetryAfter is how long a client waits after ErrBusy. Sooner retries would take the CPU of those who are served.
-	RetryAfter = 2 * time.Second
 )
 
 // ErrBusy refuses a search that has not got its first fetch in time.
@@ -32,6 +30,7 @@ type Request struct {
 	user      sched.User
 	class     class
 	asked     rank
+	expected  int           // A search probably needs at most so many fetches.
 	begun     chan struct{} // It is closed when hasBegun is set.
 
 	hasBegun atomic.Bool
@@ -47,8 +46,12 @@ type Request struct {
 // NewRequest returns the request of a reader that waits for as long as it takes, such as a resume.
 func (s *Scheduler) NewRequest(user sched.User) *Request { return s.newRequest(user, short) }
 
-// NewSearch returns the request of a reader that uses Await.
-func (s *Scheduler) NewSearch(user sched.User) *Request { return s.newRequest(user, search) }
+// NewSearch returns the request of a reader that uses Await, and probably needs at most so many fetches.
+func (s *Scheduler) NewSearch(user sched.User, fetches int) *Request {
+	r := s.newRequest(user, search)
+	r.expected = fetches
+	return r
+}
 
 func (s *Scheduler) newRequest(user sched.User, c class) *Request {
 	s.mu.Lock()
@@ -59,7 +62,7 @@ func (s *Scheduler) newRequest(user sched.User, c class) *Request {
 // Asked returns when the request was made, as mono.Now does.
 func (r *Request) Asked() int64 { return r.asked.time }
 
-// HasBegun reports whether a fetch for the request has started.
+// HasBegun reports whether a fetch for the request has started, or the request is part of a burst that has room for it.
 func (r *Request) HasBegun() bool { return r.hasBegun.Load() }
 
 // IsLong reports whether the request has had its ShortFetches.
@@ -106,17 +109,9 @@ func (r *Request) Await(ctx context.Context, wait func(context.Context) error) e
 	return err
 }
 
-// refuse reports whether the request has not begun, and then counts its refusal once.
 func (r *Request) refuse() bool {
 	s := r.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.HasBegun() {
-		return false
-	}
-	if !r.isRefused {
-		r.isRefused = true
-		s.core.refuse(r, mono.Now())
-	}
-	return true
+	return s.core.refuse(r, mono.Now())
 }

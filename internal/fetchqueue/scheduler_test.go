@@ -60,7 +60,7 @@ func TestOnlyASearchThatHasNotBegunIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := blockedScheduler(t)
 		for broker, want := range map[string]error{"a": ErrBusy, "b": nil} {
-			began, search := time.Now(), s.NewSearch(user("u"))
+			began, search := time.Now(), s.NewSearch(user("u"), 1)
 			err := search.Await(t.Context(), func(ctx context.Context) error {
 				ticket := ticketOf(s, search)
 				defer ticket.End()

@@ -162,12 +162,13 @@ func (s *simulation) readAhead(r *simReader) {
 func (s *simulation) ask(r simReader) *simReader {
 	r.asked, r.broker, r.user = s.now, cmp.Or(r.broker, "a"), cmp.Or(r.user, fmt.Sprint(s.random.Int64()))
 	r.fetches, r.bytes, r.ahead = cmp.Or(r.fetches, 20), cmp.Or(r.bytes, minCost), cmp.Or(r.ahead, 16)
-	r.request = &Request{user: sched.User{Name: r.user}, class: r.class, asked: s.core.newRank(s.now), begun: make(chan struct{})}
+	r.request = &Request{user: sched.User{Name: r.user}, class: r.class, expected: r.fetches, asked: s.core.newRank(s.now), begun: make(chan struct{})}
 	s.readAhead(&r)
 	if r.class == search {
 		s.after(Patience, func() {
-			if !r.request.HasBegun() {
-				s.core.refuse(r.request, s.now)
+			if !s.core.refuse(r.request, s.now) {
+				s.readAhead(&r)
+			} else {
 				s.core.end(r.tickets[0], s.now)
 				r.isRefused, r.ended = true, s.now
 			}
@@ -212,12 +213,13 @@ func (s *simulation) wantIdle() {
 func TestACrowdGetsTheCapacity(t *testing.T) {
 	for _, load := range []float64{2.5, 10} {
 		simulateEachBottleneck(t, func(s *simulation) {
-			const seconds = 10
+			const seconds = 15
 			crowd := s.arrive(32*load, seconds*time.Second, simReader{})
 			s.runFor(time.Minute)
 			served, longest := s.served(*crowd)
-			if served < 32*seconds || longest > Patience+time.Second {
-				s.t.Errorf("at %v times the capacity, %d searches are served, and one has taken %v", load, served, longest)
+			_, lastingWait := s.served((*crowd)[len(*crowd)/2:])
+			if served < 32*seconds || longest > burstTime+time.Second || lastingWait > Patience+time.Second {
+				s.t.Errorf("at %v times the capacity, %d searches are served, in up to %v, and later in %v", load, served, longest, lastingWait)
 			}
 			refused := slices.DeleteFunc(*crowd, func(r *simReader) bool { return r.done == r.fetches })
 			if slices.ContainsFunc(refused, func(r *simReader) bool { return !r.isRefused || r.done > 0 }) {
@@ -232,7 +234,23 @@ func TestACrowdGetsTheCapacity(t *testing.T) {
 	}
 }
 
-// A few users have asked for minutes of work before the others come, and go on asking.
+// The capacity is 32 searches a second, so a burst of 200 is no reason to refuse any. Of a larger one, as many stay.
+func TestABurstIsServedAsFarAsTimeAllows(t *testing.T) {
+	for _, size := range []int{200, 1000} {
+		simulateEachBottleneck(t, func(s *simulation) {
+			var crowd []*simReader
+			for range size {
+				crowd = append(crowd, s.ask(simReader{}))
+			}
+			s.runFor(time.Minute)
+			if served, longest := s.served(crowd); served < 200 || longest > burstTime+time.Second {
+				s.t.Errorf("%d of %d are served, and one has taken %v", served, size, longest)
+			}
+		})
+	}
+}
+
+// One user has asked for minutes of work before the others come, and goes on asking.
 func TestOneUserCannotStarveOthers(t *testing.T) {
 	simulateEachBottleneck(t, func(s *simulation) {
 		kind := []class{search, short}[s.random.IntN(2)]

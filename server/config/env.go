@@ -178,9 +178,9 @@ type env struct {
 	MaxUserConnections   setting `envconfig:"TIDEWIRE_MAX_USER_CONNECTIONS" default:"0" range:"0..100000000" desc:"connections of a token's user to this node; 0: no limit"`
 	MaxUserSubscriptions setting `envconfig:"TIDEWIRE_MAX_USER_SUBSCRIPTIONS" default:"0" range:"0..100000000" desc:"subscriptions of a user on this node, all connections together (without tokens: of an address); 0: no limit"`
 	MaxUserBytes         setting `envconfig:"TIDEWIRE_MAX_USER_BYTES_PER_SECOND" default:"0" range:"0..1TiB" desc:"bytes per second from a user to this node (without tokens: from an address); 0: no limit"`
-	MaxReplays           setting `envconfig:"TIDEWIRE_MAX_REPLAYS" default:"64" range:"1..10000" desc:"fetches from Kafka at once, for replays and lists; long replays get at most half"`
+	MaxReplays           setting `envconfig:"TIDEWIRE_MAX_REPLAYS" default:"64" range:"1..10000" desc:"fetches from Kafka at once, for replays, lists and backfills; long replays get at most half"`
 	MaxSessionReplays    setting `envconfig:"TIDEWIRE_MAX_SESSION_REPLAYS" default:"4" range:"1..10000" desc:"partitions or subjects that one session replays at once"`
-	MaxReplayBytes       setting `envconfig:"TIDEWIRE_MAX_REPLAY_BYTES_PER_SECOND" show:"64 MiB a core" range:"0..1TiB" desc:"bytes per second read from Kafka for replays and lists, all together; 0: no limit"`
+	MaxReplayBytes       setting `envconfig:"TIDEWIRE_MAX_REPLAY_BYTES_PER_SECOND" show:"64 MiB a core" range:"0..1TiB" desc:"bytes per second read from Kafka for replays, lists and backfills, all together; 0: no limit"`
 	MaxWaitingReplays    setting `envconfig:"TIDEWIRE_MAX_WAITING_REPLAYS" default:"65536" range:"1..10000000" desc:"partitions that are read from Kafka for clients or wait for that"`
 	MaxSince             setting `envconfig:"TIDEWIRE_MAX_SINCE" default:"0" range:"0..87600h" desc:"how far back since may reach, such as 24h, also before the cluster first read a topic; 0: as far as the cluster has read"`
 	MaxPendingBytes      setting `envconfig:"TIDEWIRE_MAX_PENDING_BYTES" show:"10% of memory, at least 16 MiB and four of the largest frames" desc:"bytes that wait for slow clients, and of incomplete messages; the same again for publishes on their way to Kafka"`

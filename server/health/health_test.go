@@ -125,6 +125,7 @@ func TestOneProblemForEachCause(t *testing.T) {
 			f.warn(port.ProblemOperation, "", "group")
 		}, Degraded, "Requests to Kafka keep failing: group", ""},
 		{"quota", func(f *fixture) { f.warn(port.ProblemQuota, "", "quota") }, Notice, "Kafka's quota throttles the nodes", ""},
+		{"slow broker", func(f *fixture) { f.warn(port.ProblemSlowBroker, "", "kafka-2:9092") }, Notice, "Broker kafka-2:9092 limits the readers of older records", ""},
 		{"no cause yet", func(f *fixture) { f.topics[1].Unknown = 1 }, Degraded, "The lag of b is unknown", ""},
 		{"backlog", func(f *fixture) { f.topics[0].Behind, f.topics[1].Behind = time.Minute, MaxBehind }, Degraded, "Topics a and b lag", "at least 1m0s"},
 		{"open transaction", func(f *fixture) {

@@ -8,7 +8,7 @@ import (
 	"github.com/tidewire/tidewire/server/config"
 )
 
-// A search keeps its permit while it waits for the backfill, so the waits of a crowd must not add up.
+// The waits of a crowd for the backfill must not add up.
 func TestACrowdWaitsOnceForTheBackfill(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {

@@ -60,7 +60,7 @@ func BadRequest(message string) *Error { return &Error{Code: CodeBadRequest, Mes
 func Unavailable(message string, err error) *Error {
 	retry := time.Second
 	if errors.Is(err, fetchqueue.ErrBusy) {
-		message, retry = fetchqueue.ErrBusy.Error()+"; try again", fetchqueue.RetryAfter
+		message = fetchqueue.ErrBusy.Error() + "; try again"
 	}
 	var ue *bridge.UnavailableError
 	if errors.As(err, &ue) && ue.RetryAfter > 0 {

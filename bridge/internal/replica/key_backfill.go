@@ -110,7 +110,8 @@ func (f *backfill) next() (job backfillJob, ok bool) {
 	if len(f.waiting) == 0 {
 		return job, false
 	}
-	job, f.waiting = f.waiting[0], slices.Delete(f.waiting, 0, 1)
+	job = f.waiting[0]
+	f.waiting = slices.Delete(f.waiting, 0, 1)
 	f.reading = append(f.reading, job)
 	if len(f.waiting) > 0 {
 		f.wakeReader()

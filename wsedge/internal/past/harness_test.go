@@ -19,13 +19,13 @@ import (
 
 // room is a service over a cache with one topic, "t", of one partition. Nothing is in Kafka.
 type room struct {
-	t    *testing.T
+	t    testing.TB
 	svc  *Service
 	log  *cache.Log
 	head bridge.Position
 }
 
-func newRoom(t *testing.T) *room {
+func newRoom(t testing.TB) *room {
 	given := limits.Limits{}
 	given.SetDefaults(1 << 20)
 	r := &room{t: t, head: bridge.Position{Epoch: 1}}

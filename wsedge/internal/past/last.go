@@ -110,7 +110,7 @@ type keySearch struct {
 
 func (svc *Service) search(ctx context.Context, op *protocol.Op, view bridge.TopicView, keepsFrames bool) (*keySearch, *protocol.Error) {
 	who := rights.UserIn(ctx)
-	request := svc.Limits.Fetches.NewSearch(sched.User(who))
+	request := svc.Limits.Fetches.NewSearch(sched.User(who), op.Last)
 	for {
 		s := &keySearch{svc: svc, who: who, request: request, op: op, keepsFrames: keepsFrames, asked: time.Now()}
 		err := s.run(ctx, view)

@@ -34,7 +34,7 @@ type indexedTopic struct {
 	fetches, bytes, underWay, mostUnderWay atomic.Int64
 }
 
-func newIndexedRoom(t *testing.T, keys, each bridge.Offset) (*room, *indexedTopic) {
+func newIndexedRoom(t testing.TB, keys, each bridge.Offset) (*room, *indexedTopic) {
 	r := newRoom(t)
 	topic := &indexedTopic{keys: keys, records: keys * each, perBatch: 32, value: make([]byte, 512)}
 	topic.delay = func(bridge.Offset) time.Duration { return 2 * time.Millisecond }

@@ -1,0 +1,24 @@
+package fetchqueue
+
+import "time"
+
+// burstTime is how soon after its arrival a search of a burst must be done. An op may take ten seconds.
+const burstTime = 8 * time.Second
+
+// A burst is what a flow has done since its queue was last empty. It spares the searches at the start of a crowd, which
+// may be all that come: if they were refused, the broker would be idle until their retries. Later searches get no more
+// than Patience, or a lasting overload would make each that is served wait for burstTime.
+type burst struct {
+	began    int64
+	promised int // The searches that have begun are expected to need so many fetches.
+	answered int
+}
+
+// hasRoomFor reports whether a search belongs to the burst, and would be done in time at the pace so far.
+func (b *burst) hasRoomFor(r *Request, now int64) bool {
+	if time.Duration(r.asked.time-b.began) > Patience || now <= b.began {
+		return false
+	}
+	possible := float64(b.answered) * float64(r.asked.time+int64(burstTime)-b.began) / float64(now-b.began)
+	return float64(b.promised+r.expected) <= possible
+}

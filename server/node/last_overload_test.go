@@ -1,0 +1,104 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/testutil/simnet"
+	"github.com/tidewire/tidewire/kafkaio/kafkatest"
+	"github.com/tidewire/tidewire/server/config"
+)
+
+// newSlowRooms returns rooms whose broker delays each fetch of older records. Those have no fetch session.
+func newSlowRooms(t *testing.T, partitions int32, delay *atomic.Int64) *rooms {
+	fake := kafkatest.Fake(t, kfake.NumBrokers(1), kfake.SeedTopics(partitions, "t"), kfake.SleepOutOfOrder())
+	fake.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		if d := time.Duration(delay.Load()); d > 0 && req.(*kmsg.FetchRequest).SessionEpoch < 0 {
+			fake.SleepControl(func() { time.Sleep(d) })
+		}
+		return nil, nil, false
+	})
+	return &rooms{aKafka: &aKafka{brokers: fake.Brokers()}, fake: fake, producer: kafkatest.NewManualProducer(t, fake.Brokers()), partitions: partitions}
+}
+
+// More rooms open than a slow broker can serve. The operator sees the broker in the metrics and the status.
+func TestASlowBrokerRefusesRoomsAndIsNamed(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		const crowd = 60
+		var delay atomic.Int64
+		r := newSlowRooms(t, crowd, &delay)
+		c := startCluster(t, r.aKafka, 1, "t", shortCache)
+		for i := range crowd {
+			r.producer.Produce(r.record(fmt.Sprint("room", i), `{"n":1}`))
+		}
+		c.waitIngested("t")
+		time.Sleep(time.Minute)
+		delay.Store(int64(2 * time.Second))
+		var talks []*talk
+		for i := range crowd {
+			talks = append(talks, dial(t, c.addr(0)))
+			talks[i].raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":"/t/room%d","last":1}`, i))
+		}
+		label := fmt.Sprintf(`{broker=%q}`, r.brokers[0])
+		time.Sleep(time.Second)
+		if width, age := metricOf(c, "tidewire_broker_queue_width"+label), metricOf(c, "tidewire_broker_queue_age_seconds"+label); width != 8 || age < 0.5 {
+			t.Errorf("the queue has the width %v and the age %v", width, age)
+		}
+		refused := 0
+		for i, k := range talks {
+			if f := k.next(); f.Op == "subbed" {
+				wantMessages(t, "a room", k.backlog(fmt.Sprint("/t/room", i)), 1, 1)
+			} else if refused++; f.Code != "unavailable" || f.RetryMS == 0 {
+				t.Errorf("room %d has got %+v", i, f)
+			}
+		}
+		if counted := metricOf(c, "tidewire_broker_queue_refusals_total"+label); refused == 0 || refused > crowd-24 || counted != float64(refused) {
+			t.Errorf("%d rooms were refused, and %v were counted", refused, counted)
+		}
+		isNamed := func() bool {
+			return slices.ContainsFunc(c.nodes[0].node.Status().Warnings, func(w port.TopicWarning) bool {
+				return w.Kind == port.ProblemSlowBroker && w.Key == r.brokers[0] && strings.Contains(w.Message, w.Key)
+			})
+		}
+		if !isNamed() {
+			t.Error("the status does not name the broker")
+		}
+		time.Sleep(3 * time.Minute)
+		if isNamed() {
+			t.Error("the status still names the broker")
+		}
+	})
+}
+
+// The index lacks the records from before the first start. Clients scan all partitions for as long as that is so.
+func TestABackfillKeepsUpWithScans(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		const partitions = 24
+		var delay atomic.Int64
+		r := newSlowRooms(t, partitions, &delay)
+		r.others = 4 * partitions
+		r.write(2)
+		c := startCluster(t, r.aKafka, 1, "t", func(cfg *config.Config) { shortCache(cfg); cfg.Limits.Since = time.Hour })
+		delay.Store(int64(time.Second))
+		for i := range r.others {
+			dial(t, c.addr(0)).raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":"/t/other%d","since":%d}`, i, time.Now().Add(-time.Minute).UnixMilli()))
+		}
+		eventually(t, "the backfill to begin", func() bool { return metricOf(c, "tidewire_key_index_backfills") > partitions/2 })
+		began := time.Now()
+		eventually(t, "the backfill to end", func() bool { return metricOf(c, "tidewire_key_index_backfills") == 0 })
+		if took := time.Since(began); took > partitions/3*time.Second {
+			t.Errorf("the backfill has taken %v for %d fetches of a second", took, partitions)
+		}
+		time.Sleep(10 * time.Second)
+	})
+}
