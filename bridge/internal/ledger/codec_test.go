@@ -281,7 +281,7 @@ func TestMetadataRoundTrip(t *testing.T) {
 	}
 }
 
-// The metadata of a commit has the newest epochs that fit into Kafka's limit, however old the
+// The metadata of a commit has all offsets and the newest epochs within Kafka's limit, however old the
 // ledger is.
 func TestMetadataOfAnOldLedgerFits(t *testing.T) {
 	l := new(Ledger)
@@ -295,7 +295,7 @@ func TestMetadataOfAnOldLedgerFits(t *testing.T) {
 	if len(s) > maxMetadata || err != nil || !ours {
 		t.Fatalf("%d bytes, ours %v, %v", len(s), ours, err)
 	}
-	if len(s) < maxMetadata/2 || !reflect.DeepEqual(epochs, l.epochs[len(l.epochs)-len(epochs):]) {
+	if len(s) < maxMetadata/2 || !isShortened(epochs, l.epochs) {
 		t.Fatalf("%d of %d epochs in %d bytes", len(epochs), len(l.epochs), len(s))
 	}
 }

@@ -20,7 +20,7 @@ type EpochRange struct {
 }
 
 // MaxEpochs is how many epochs a ledger keeps. Each failover that is followed by a record adds one.
-// Positions in older epochs count as evicted.
+// Beyond that, old epochs are merged (merge.go).
 const MaxEpochs = 256
 
 // EpochList is the history of a partition's epochs, oldest first. It converts between positions and
@@ -118,7 +118,7 @@ type Onward struct {
 	// the last of them. Some in between may still exist.
 	Truncated        bool
 	LostFrom, LostTo port.Position
-	// Evicted is set if the list no longer has the position's epoch, or if the cluster never got
+	// Evicted is set if the position is before the list's first epoch, or if the cluster never got
 	// the records right after the position. It is then unknown which records are missing. It is not
 	// set for such a hole further on: the reader learns of it when it gets there.
 	Evicted bool

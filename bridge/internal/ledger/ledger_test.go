@@ -173,7 +173,7 @@ func (r *ledgerRun) adopt() {
 	if told <= 64 && len(op.Epochs) != told {
 		r.t.Fatalf("metadata holds %d of %d epochs", len(op.Epochs), told)
 	}
-	r.w.reborn(op.Epochs[0].Epoch, 4)
+	r.w.reborn(len(op.Epochs), 4)
 	extended := r.draw(0, 5, "given out after the commit")
 	r.w.extend(extended)
 	op.TP, op.Partitions = ledgerTP, 4
@@ -223,7 +223,7 @@ func (r *ledgerRun) restoreMids() {
 	}
 }
 
-// terms opens epochs until the oldest ones have left the list.
+// terms opens epochs until old ones are merged.
 func (r *ledgerRun) terms() {
 	for range r.draw(1, MaxEpochs+20, "terms") {
 		r.term++

@@ -20,7 +20,7 @@ const metadataPrefix = "tw1:"
 // maxMetadata is Kafka's default limit (offset.metadata.max.bytes).
 const maxMetadata = 4096
 
-// Metadata returns the commit metadata of the ledger, with as many of its newest epochs as fit. An
+// Metadata returns the commit metadata of the ledger, and merges old epochs until it fits. An
 // adopted ledger may add an empty epoch:
 //
 //   - Without numbers it is the one that the first record will open: the next cluster must know it.
@@ -33,7 +33,7 @@ func (l *Ledger) Metadata(since time.Time) string {
 	switch {
 	case l.Adopted() && !l.numbered:
 		epochs = append(slices.Clip(epochs), EpochRange{Epoch: l.nextEpoch(), First: l.Next(), End: l.Next()})
-		epochs = epochs[max(0, len(epochs)-MaxEpochs):] // a decoder accepts no more
+		epochs = epochs.shortenedTo(MaxEpochs) // a decoder accepts no more
 	case l.extended():
 		epochs = SealAdopted(epochs, since)
 	}
@@ -42,7 +42,7 @@ func (l *Ledger) Metadata(since time.Time) string {
 		if len(s) <= maxMetadata || len(epochs) == 1 {
 			return s
 		}
-		epochs = epochs[(len(epochs)+7)/8:]
+		epochs = epochs.shortenedTo(len(epochs) * 7 / 8)
 	}
 }
 

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -24,7 +23,7 @@ func TestShortenMetadata(t *testing.T) {
 	if !ok || len(short) > 1024 || len(short) < 800 {
 		t.Fatalf("%d bytes: %v", len(short), err)
 	}
-	if o.Topic != l.topic || o.AtStart != 3 || !slices.Equal(o.Epochs, all.Epochs[len(all.Epochs)-len(o.Epochs):]) {
+	if o.Topic != l.topic || o.AtStart != 3 || !isShortened(o.Epochs, all.Epochs) {
 		t.Errorf("%+v", o)
 	}
 	if o, _, err := ParseMetadata(ShortenMetadata(whole, end, 1), end); len(o.Epochs) != 1 {

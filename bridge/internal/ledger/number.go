@@ -104,6 +104,6 @@ const adoptedLeap = 1000
 // never mean other records.
 func SealAdopted(epochs EpochList, now time.Time) EpochList {
 	last := epochs.Last()
-	epochs = slices.Clone(epochs[max(0, len(epochs)-MaxEpochs+1):])
+	epochs = slices.Clone(epochs.shortenedTo(MaxEpochs - 1))
 	return append(epochs, EpochRange{Epoch: NextNumber(last.Epoch, now), First: last.End, End: last.End})
 }

@@ -64,7 +64,7 @@ func (l *Ledger) ResetSince(e port.Epoch) bool {
 // The epoch before a forgotten one may have been extended past the start of that one: by an adoption,
 // by a recovery, or by a process that was restored with its memory and has noticed nothing. So a
 // reader goes back to the start of that epoch, unless the ledger's own adoption or move shows its
-// true end.
+// true end. For the same reason, a reader from an epoch that was merged goes back to the start of the merged one.
 func (l *Ledger) oldest(p port.Position) port.Position {
 	i := len(l.epochs) - 1
 	// No client has a position in an empty epoch.

@@ -56,12 +56,41 @@ func (w *twin) start(term port.Term, op StartOp) bool {
 	return true
 }
 
-// reborn is the twin of a ledger that adopts commit metadata with the epochs from oldest on.
-func (w *twin) reborn(oldest port.Epoch, partitions int32) {
-	w.term, w.oldest, w.partitions, w.mids, w.dropped = 0, oldest, partitions, nil, nil
-	for w.opened[0] < oldest {
-		w.opened = w.opened[1:]
+// reborn is the twin of a ledger that adopts commit metadata with so many epochs.
+func (w *twin) reborn(epochs int, partitions int32) {
+	w.term, w.partitions, w.mids, w.dropped = 0, partitions, nil, nil
+	w.keep(epochs)
+}
+
+// keep merges or forgets epochs until n are left.
+func (w *twin) keep(n int) {
+	for len(w.opened) > n {
+		if !w.merge() {
+			w.opened = w.opened[1:]
+		}
 	}
+	w.oldest = w.opened[0]
+}
+
+// merge rewrites the history as if two old epochs had been one. It returns false if the rules allow that for none.
+func (w *twin) merge() bool {
+	openingOf := func(e port.Epoch) int {
+		return slices.IndexFunc(w.history, func(h event) bool { return h.open && h.pos.Epoch == e })
+	}
+	old := w.opened[:len(w.opened)-max(1, len(w.opened)/4)]
+	for i := 1; i+1 < len(old); i++ {
+		first, second, number := openingOf(old[i]), openingOf(old[i+1]), old[i-1]+1
+		if w.history[first].off != w.history[first].end || w.history[second].off != w.history[second].end || i == 1 && old[1] != number {
+			continue
+		}
+		w.history = slices.Delete(w.history, second, second+1)
+		for j := first; j == first || !w.history[j].open; j++ {
+			w.history[j].pos = port.Position{Epoch: number, Seqno: port.Seqno(j - first)}
+		}
+		w.opened = slices.Replace(w.opened, i, i+2, number)
+		return true
+	}
+	return false
 }
 
 // extend gives n more offsets positions in the current epoch.
@@ -90,8 +119,8 @@ func (w *twin) open(term port.Term, number port.Epoch, first port.Offset) {
 	w.epoch = max(w.epoch, number)
 	w.history = append(w.history, event{open: true, pos: port.Position{Epoch: w.epoch}, off: first, end: w.next})
 	w.term, w.first, w.next = term, first, first
-	w.opened = lastOf(append(w.opened, w.epoch), MaxEpochs)
-	w.oldest = w.opened[0]
+	w.opened = append(w.opened, w.epoch)
+	w.keep(MaxEpochs)
 }
 
 func (w *twin) batch(term port.Term, op BatchOp) (records []port.Record, positions []port.Position, repeats int, ok bool) {
