@@ -9,7 +9,7 @@
 // New entries go into one memtable, and within a second into its journal. A flush sorts the memtable into a file for
 // each topic or mapping. A hash does not depend on the partition or the epoch, so one block of a file answers for all
 // of them. Files of about one size and age are merged, so a lookup reads few. At the limit, the topic that takes the
-// most space loses its oldest file.
+// most space loses its oldest file. A file is deleted as soon as all its series have ended.
 //
 // The directory has these files:
 //

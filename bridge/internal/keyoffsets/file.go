@@ -139,6 +139,12 @@ func (foot *footer) blocksOf(low, high fileEntry) (first, end int) {
 	return max(0, after(low)-1), after(high)
 }
 
+// spansOf returns the spans of a partition, in all its epochs.
+func (foot *footer) spansOf(partition int32) []span {
+	spans := foot.spans[sort.Search(len(foot.spans), func(i int) bool { return foot.spans[i].partition >= partition }):]
+	return spans[:sort.Search(len(spans), func(i int) bool { return spans[i].partition > partition })]
+}
+
 // spansIn returns the spans of a series that overlap a range.
 func (foot *footer) spansIn(id seriesID, r Range) []span {
 	first, _ := slices.BinarySearchFunc(foot.spans, r.From+1, func(s span, to port.Offset) int {

@@ -30,7 +30,10 @@ type Config struct {
 	LogStart func(context.Context, port.TopicPartition) (port.Offset, error)
 	// FirstServed returns the first of those offsets that clients may get. Its error means that this is not known yet.
 	FirstServed func(context.Context, port.TopicPartition) (port.Offset, error)
-	Log         zerolog.Logger
+	// LiveEpochs returns all epochs of a partition that a lookup can still name. The index deletes the files of the others,
+	// so isKnown must be false if there may be more.
+	LiveEpochs func(t Topic, partition int32) (live []LiveEpoch, isKnown bool)
+	Log        zerolog.Logger
 }
 
 const (
@@ -65,6 +68,8 @@ type Index struct {
 	flushed chan struct{} // There are new files to merge.
 	cut     chan struct{} // A further topic has lost entries to the limit.
 
+	epochsChanged chan struct{} // Some series may have ended. This channel has one slot too.
+
 	mu           sync.Mutex // mu is taken under a partition's lock, so nothing waits for the disk with it.
 	active       *memtable
 	flushing     *memtable // This is nil, or the memtable that Run is writing to files.
@@ -81,7 +86,7 @@ func New(cfg Config) *Index {
 		cfg: cfg, active: newMemtable(), topics: make(map[keyspace]*topic),
 		readPermits: make(chan struct{}, maxReads), blocks: blockCache{runs: make(map[blockID][]byte)},
 		changed: make(chan struct{}, 1), full: make(chan struct{}, 1),
-		flushed: make(chan struct{}, 1), cut: make(chan struct{}, 1),
+		flushed: make(chan struct{}, 1), cut: make(chan struct{}, 1), epochsChanged: make(chan struct{}, 1),
 	}
 	x.secret, _ = os.ReadFile(filepath.Join(cfg.Dir, secretName)) // Without it, the index starts empty.
 	x.hasSecret = len(x.secret) == secretBytes

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -29,6 +30,9 @@ func start(t *testing.T, cfg Config) (x *Index, stop func()) {
 	}
 	if cfg.Keys == nil {
 		cfg.Keys = func(Topic) string { return "" }
+	}
+	if cfg.LiveEpochs == nil {
+		cfg.LiveEpochs = func(Topic, int32) ([]LiveEpoch, bool) { return []LiveEpoch{{Limit: math.MaxInt64}}, true }
 	}
 	x = New(cfg)
 	ctx, cancel := context.WithCancel(t.Context())

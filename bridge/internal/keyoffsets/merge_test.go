@@ -147,6 +147,12 @@ func TestAWeek(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				before, r := heapBytes(), rand.New(rand.NewPCG(1, 0))
 				cfg := Config{Dir: t.TempDir(), FileEntries: defaultFileEntries / scale, MaxBytes: defaultMaxBytes / int64(scale)}
+				cfg.LiveEpochs = func(Topic, int32) (live []LiveEpoch, isKnown bool) {
+					for epoch := range c.epochs {
+						live = append(live, whole(fmt.Sprint(epoch)))
+					}
+					return live, true
+				}
 				x, stop := start(t, cfg)
 				seriesIn := func(i, epoch int) Series {
 					name := fmt.Sprint("topic", i/c.partitions)

@@ -3,9 +3,11 @@ package keyoffsets
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/mono"
 )
 
 const (
@@ -15,22 +17,27 @@ const (
 	logStartTimeout = 5 * time.Second
 	// shortfallRetry is the pause after an estimate that lacked an answer, as it does while the node starts.
 	shortfallRetry = 10 * time.Second
+	// epochsDelay lets the epochs of many partitions change before the index asks for them.
+	epochsDelay = time.Second
 )
 
-// followKafka regularly deletes the files whose records Kafka has all deleted, and finds the topics of which Kafka has
-// more than the index can keep.
+// followKafka regularly deletes the files whose epochs have all ended or whose records Kafka has all deleted, and finds
+// the topics of which Kafka has more than the index can keep.
 func (x *Index) followKafka(ctx context.Context) {
 	ticker := time.NewTicker(cleanEvery)
 	defer ticker.Stop()
 	for {
+		areEpochsKnown := x.deleteEnded()
 		x.evict()
 		var retry <-chan time.Time
-		if !x.findShortfalls(ctx, &logStarts{ask: x.cfg.FirstServed}) {
+		if !x.findShortfalls(ctx, &logStarts{ask: x.cfg.FirstServed}) || !areEpochsKnown {
 			retry = time.After(shortfallRetry)
 		}
 		select {
 		case <-x.cut:
 		case <-retry:
+		case <-x.epochsChanged:
+			_ = mono.Sleep(ctx, epochsDelay)
 		case <-ticker.C:
 			x.deleteEmptied(ctx, &logStarts{ask: x.cfg.LogStart})
 		case <-ctx.Done():
@@ -67,11 +74,8 @@ func (l *logStarts) of(ctx context.Context, t Topic, partition int32) port.Offse
 func (x *Index) deleteEmptied(ctx context.Context, starts *logStarts) {
 	for _, t := range x.sortedTopics() {
 		for _, f := range t.files {
-			isEmptied := ctx.Err() == nil
-			for i := 0; i < len(f.extents) && isEmptied; i++ {
-				isEmptied = starts.of(ctx, t.Topic, f.extents[i].partition) >= f.extents[i].To
-			}
-			if isEmptied {
+			isKept := func(s span) bool { return starts.of(ctx, t.Topic, s.partition) < s.To }
+			if ctx.Err() == nil && !slices.ContainsFunc(t.liveSpans(f.spans), isKept) {
 				x.delete(f)
 			}
 		}
@@ -127,7 +131,7 @@ func (x *Index) findShortfalls(ctx context.Context, starts *logStarts) bool {
 func (t *topic) countOffsets(ctx context.Context, starts *logStarts) (covered, missing port.Offset, isKnown bool) {
 	var spans []span
 	for _, f := range t.files {
-		spans = append(spans, f.spans...)
+		spans = append(spans, t.liveSpans(f.spans)...)
 	}
 	extents := extentsOf(spans)
 	for i, e := range extents {

@@ -50,8 +50,12 @@ func (id seriesID) compare(other seriesID) int {
 
 // Series returns the series of a partition in an epoch, which must differ whenever an offset could mean another record.
 func (x *Index) Series(t Topic, partition int32, epoch []byte) Series {
+	return Series{x.keyspaceOf(t), seriesID{partition, hashOfEpoch(epoch)}}
+}
+
+func hashOfEpoch(epoch []byte) uint64 {
 	sum := sha256.Sum256(epoch)
-	return Series{x.keyspaceOf(t), seriesID{partition, binary.LittleEndian.Uint64(sum[:])}}
+	return binary.LittleEndian.Uint64(sum[:])
 }
 
 // An Entry says that a key may have a record at an offset.

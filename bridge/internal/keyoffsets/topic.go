@@ -17,6 +17,9 @@ type topic struct {
 	files      []*file // The oldest is first. The list is replaced, and never changed.
 	bytes      int64
 	isObsolete bool // The settings have changed, so only a return to the earlier ones would use the files.
+	// ends has the series that have ended, each with the offset below which it is still live, or 0. The map is replaced,
+	// and never changed.
+	ends map[seriesID]port.Offset
 
 	isLimited bool // The index is full, and would evict the topic's oldest file for more of its records.
 	// floors is nil until the limited topic loses entries. It has the offset below which a series is not backfilled.
@@ -47,9 +50,9 @@ func (t *topic) allFiles() []*file {
 func (t *topic) timeOf(partition int32, r Range, timestamp int64) int64 {
 	next, isHole := time.Now().UnixMilli(), false
 	for _, f := range t.allFiles() {
-		if extents := f.extents.of(partition); len(extents) > 0 {
-			isHole = isHole || extents[0].From < r.From
-			if extents[len(extents)-1].To > r.To {
+		for _, s := range t.liveSpans(f.spansOf(partition)) {
+			isHole = isHole || s.From < r.From
+			if s.To > r.To {
 				next = min(next, f.time)
 			}
 		}

@@ -40,8 +40,11 @@ func (b *Replica) keySettings(t keyoffsets.Topic) string {
 }
 
 func (p *Partition) seriesOf(id epochID) keyoffsets.Series {
-	return p.keyIndex.Series(keyoffsets.Topic{Name: p.TP.Topic, Source: p.From.Topic}, p.TP.Partition, fmt.Append(nil, id))
+	return p.keyIndex.Series(keyoffsets.Topic{Name: p.TP.Topic, Source: p.From.Topic}, p.TP.Partition, id.bytes())
 }
+
+// bytes returns what the index hashes. Its files have that hash, so the format must not change.
+func (id epochID) bytes() []byte { return fmt.Append(nil, id) }
 
 // identity returns the settings and the epoch that an edge must share with its voter. Nodes of different releases
 // compare it, so its format must not change.

@@ -34,6 +34,10 @@ type epochID struct {
 	first    port.Offset
 }
 
+func (p *Partition) idOf(l *ledger.Ledger, e ledger.EpochRange) epochID {
+	return epochID{l.Topic(), l.Failover(), e.Epoch, p.Scale.Kafka(e.First)}
+}
+
 // spanAt returns the span around an offset of Kafka's. If no epoch has that offset, isRead is false, and the span ends
 // where one begins.
 func (p *Partition) spanAt(l *ledger.Ledger, offset port.Offset) (span epochSpan, isRead bool) {
@@ -52,7 +56,7 @@ func (p *Partition) spanAt(l *ledger.Ledger, offset port.Offset) (span epochSpan
 	case e == nil:
 		isRead = l.HasUnread()
 	case at < e.End:
-		span.epoch, span.first, span.From = e.Epoch, p.Scale.Kafka(e.First), p.Scale.Kafka(e.First)
+		span.epochID, span.From = p.idOf(l, *e), p.Scale.Kafka(e.First)
 		end, isRead = min(end, e.End), true
 	}
 	span.To = p.Scale.Kafka(end)
@@ -72,7 +76,7 @@ func (p *Partition) newKeyBatch(from port.Offset, records []port.Record, repeats
 	if p.keyIndex == nil || from < last.First {
 		return nil
 	}
-	if id := (epochID{p.ledger.Topic(), p.ledger.Failover(), last.Epoch, p.Scale.Kafka(last.First)}); id != p.seriesID {
+	if id := p.idOf(&p.ledger, last); id != p.seriesID {
 		p.seriesID, p.series = id, p.seriesOf(id)
 	}
 	k := p.keyBatchOf(p.series, keyoffsets.Range{From: p.Scale.Kafka(from), To: p.Scale.Kafka(last.End)}, records)
@@ -277,7 +281,7 @@ func (b *Replica) newKeyIndex() {
 	b.backfill = newBackfill(b)
 	b.keyIndex = keyoffsets.New(keyoffsets.Config{
 		Dir: b.cfg.KeyIndexDir, MaxBytes: b.cfg.KeyIndexBytes, FileEntries: b.cfg.KeyIndexFileEntries, Log: b.log,
-		Keys: b.keySettings, LogStart: b.logStart, FirstServed: b.firstServed,
+		Keys: b.keySettings, LogStart: b.logStart, FirstServed: b.firstServed, LiveEpochs: b.liveEpochs,
 	})
 }
 

@@ -125,6 +125,8 @@ func (b *Replica) observe(p *Partition, o ledger.Op, r OpResult) {
 				Str("reason", o.Reason).Msg("partition continues at another offset: new epoch")
 			b.partitionsChanged(p)
 		}
+	case *ledger.FailoverOp:
+		b.epochsChanged()
 	case *ledger.RestoreMidsOp:
 		if !r.Refused {
 			b.log.Info().Str("topic", p.TP.Topic).Int32("partition", p.TP.Partition).Int("ids", len(o.Mids)).
