@@ -132,3 +132,27 @@ func TestPublishWithAnyKeyWaitsForTheSubOfAMapping(t *testing.T) {
 		}
 	})
 }
+
+// An aheadNode knows of writes that it has not applied yet.
+type aheadNode struct{ *edgetest.Node }
+
+func (n aheadNode) KnownEnd(tp bridge.TopicPartition) (bridge.Position, bool) {
+	end, isKnown := n.Node.KnownEnd(tp)
+	end.Seqno += 3
+	return end, isKnown
+}
+
+// A client that resumed from the position of such a write would miss the records before it.
+func TestSubNeverStartsAfterTheNodesHead(t *testing.T) {
+	for _, option := range []string{"history", "last"} {
+		simnet.Bubble(t, func(t *testing.T) {
+			e := edgetest.New(t, cache.Config{}, func(c *wsedge.Config) { c.Backend = aheadNode{c.Backend.(*edgetest.Node)} })
+			putNumbers(e, 0, 1, 2)
+			c := e.Dial()
+			c.Send(`{"op":"sub","subject":"/one/empty",%q:1}`, option)
+			if m := c.Next(); m.Op != "subbed" || len(m.At) != 1 || m.At[0][2] > 2 {
+				t.Errorf("with %s, after two records: %s", option, m.Raw)
+			}
+		})
+	}
+}

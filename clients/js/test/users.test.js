@@ -444,3 +444,18 @@ test("the hold that an app makes for Ben when it hears of him does not end with 
   await k.publish('/t/a', 1);
   assert.deepEqual([hers.subject, hers.error.code, his.error, [...node.held.values()]], [undefined, 'other_user', undefined, [2]]);
 });
+
+test("a page that Ben leaves at once writes nothing into Anna's store", async (t) => {
+  const { node, client } = await table(t);
+  const store = await annasStore(node, client, { token: jwt('anna') });
+  const setItem = t.mock.method(store, 'setItem');
+  const page = Object.assign(new EventTarget(), { visibilityState: 'visible' });
+  const globals = { document: page, addEventListener: page.addEventListener.bind(page), removeEventListener: page.removeEventListener.bind(page) };
+  Object.assign(globalThis, globals);
+  const k = client({ store, token: jwt('ben') });
+  t.after(() => Object.keys(globals).forEach((name) => delete globalThis[name]));
+  const published = k.publish('/t/b', 2);
+  page.dispatchEvent(new Event('pagehide'));
+  await assert.rejects(published, { code: 'other_user' });
+  assert.deepEqual(setItem.mock.calls.map((call) => call.arguments[0]), []);
+});
