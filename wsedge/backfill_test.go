@@ -2,7 +2,9 @@ package wsedge_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -90,25 +92,40 @@ func TestLargePageThatWaitsForABackfillDelaysNoOther(t *testing.T) {
 	})
 }
 
-// The sub must not fail, because the clients send a sub and an unsub together to learn where a subscription starts.
-func TestUnsubEndsTheWaitForABackfill(t *testing.T) {
-	for _, after := range []time.Duration{0, time.Second} {
+// The clients send a sub and an unsub together to learn where a subscription starts. The unsub used to end the sub's wait
+// for the backfill, so a second view of a room opened empty.
+func TestUnsubShortensNoAnswerAndBlocksNothing(t *testing.T) {
+	for takes, isLimited := range map[time.Duration]bool{2 * time.Second: false, time.Hour: true} {
 		simnet.Bubble(t, func(t *testing.T) {
-			e := newBackfilling(t, time.Hour)
+			e := newBackfilling(t, takes)
 			putNumbers(e, 0, 1, 2)
 			c := e.Dial()
 			c.Send(`{"op":"sub","id":1,"subject":"/one/k","last":50}`)
-			time.Sleep(after)
-			left := time.Now()
 			c.Send(`{"op":"unsub","id":2,"subject":"/one/k"}`)
-			c.Send(`{"op":"ping","id":3}`)
-			if m := c.Next(); !strings.Contains(m.Raw, `"last_limited":"index"`) || len(m.At) != 1 || m.At[0][2] != 0 {
-				t.Errorf("the sub got %s", m.Raw)
-			}
-			for _, want := range []string{"unsubbed", "pong"} {
-				if _, answer := nextAnswer(c); answer != want || time.Since(left) > 10*time.Millisecond {
-					t.Errorf("got %s after %v, want %s", answer, time.Since(left), want)
+			c.Send(`{"op":"pub","id":3,"subject":"/one/k","data":3}`)
+			c.Send(`{"op":"sub","id":4,"subject":"/one/k"}`)
+			c.Send(`{"op":"unsub","id":5,"subject":"/one/k"}`)
+			c.Send(`{"op":"unsub","id":6,"subject":"/one/k"}`)
+			c.Send(`{"op":"sub","id":7,"subject":"/one/k","last":1}`)
+			c.Send(`{"op":"sub","id":8,"subject":"/one/lobby","last":1}`)
+			c.Send(`{"op":"ping","id":9}`)
+			var ids []int
+			var answers []string
+			for len(ids) < 9 {
+				m := c.Next()
+				var answer struct{ ID int }
+				if json.Unmarshal([]byte(m.Raw), &answer); answer.ID == 0 {
+					continue
 				}
+				ids, answers = append(ids, answer.ID), append(answers, m.Op)
+				if answer.ID == 1 && strings.Contains(m.Raw, `"last_limited":"index"`) != isLimited {
+					t.Errorf("with a backfill of %v, the sub got %s", takes, m.Raw)
+				}
+			}
+			slices.Sort(ids[:3])
+			want := []string{"subbed", "unsubbed", "subbed", "unsubbed", "error", "subbed"}
+			if !slices.Equal(ids, []int{3, 8, 9, 1, 2, 4, 5, 6, 7}) || !slices.Equal(answers[3:], want) || slices.Contains(answers[:3], "error") {
+				t.Errorf("the ops %v got %v", ids, answers)
 			}
 		})
 	}

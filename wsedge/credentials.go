@@ -132,7 +132,7 @@ func (s *session) checkInTurn(cpu *sched.Permit, op *queuedOp) *protocol.Error {
 		return oe
 	}
 	switch {
-	case oe != nil:
+	case oe != nil, op.after != nil: // A sub that follows an unsub in the background is checked after that.
 	case op.Kind == protocol.OpSub:
 		oe = s.MaySubscribe(op.Text)
 	default:

@@ -53,6 +53,8 @@ type queuedOp struct {
 	size int
 	// onResult is set for a sub from the URL.
 	onResult func(*protocol.Error)
+	// after is set in the turn of a sub or an unsub that must wait in the background for an earlier op of its subject.
+	after <-chan struct{}
 	// isCounted is set by checkWriteOnce, and refusal is its result.
 	isCounted bool
 	refusal   *protocol.Error

@@ -61,8 +61,6 @@ func (s *keySearch) pauseWithoutPermits(ctx context.Context, pause time.Duration
 	s.releasePermits()
 	select {
 	case <-time.After(min(pause, left)):
-	case <-s.op.Unsubscribed:
-		return false
 	case <-ctx.Done():
 		return false
 	}
