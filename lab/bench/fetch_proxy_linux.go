@@ -32,6 +32,7 @@ type fetchProxy struct {
 	tls *tls.Config // The proxy decrypts and encrypts again with it, so that it can count. It is nil without TLS.
 
 	fetches, responseBytes, connections atomic.Int64
+	slots                               chan struct{} // It has an element for each fetch that is being delayed, if fetchSlots limits them.
 
 	addrs    []string
 	replaced [][2][]byte // Each pair has a broker's address and the proxy's, as Kafka's protocol encodes them.
@@ -41,7 +42,7 @@ type fetchProxy struct {
 
 func startFetchProxy(brokers []string, link kafkaLink, secure *tls.Config) (*fetchProxy, error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &fetchProxy{kafkaLink: link, tls: secure, cancel: cancel}
+	p := &fetchProxy{kafkaLink: link, tls: secure, cancel: cancel, slots: make(chan struct{}, link.fetchSlots)}
 	var listeners []net.Listener
 	for _, broker := range brokers {
 		port, isLocal := strings.CutPrefix(broker, "127.0.0.1:")
@@ -115,7 +116,7 @@ func (p *fetchProxy) serve(ctx context.Context, node net.Conn, addr string) {
 		relayFrames(broker, requests, func(request []byte, _ int64) {
 			if len(request) >= 2 && kmsg.Key(binary.BigEndian.Uint16(request)) == kmsg.Fetch {
 				p.fetches.Add(1)
-				_ = mono.Sleep(ctx, p.fetchDelay)
+				p.delayFetch(ctx)
 			}
 		})
 	})
@@ -127,6 +128,18 @@ func (p *fetchProxy) serve(ctx context.Context, node net.Conn, addr string) {
 			}
 		}
 	})
+}
+
+// delayFetch takes as long as a broker that serves fetches in their order of arrival.
+func (p *fetchProxy) delayFetch(ctx context.Context) {
+	if p.fetchSlots > 0 {
+		select {
+		case p.slots <- struct{}{}:
+			defer func() { <-p.slots }()
+		case <-ctx.Done():
+		}
+	}
+	_ = mono.Sleep(ctx, p.fetchDelay)
 }
 
 // relayFrames copies Kafka's frames until a connection fails. inspect may change the start of each before it is sent.

@@ -25,6 +25,8 @@ type listClient struct {
 	conn   net.Conn
 	in     *bufio.Reader
 	buffer []byte
+	// onError gets the node's errors. If it is nil, they end follow.
+	onError func(frame []byte) error
 }
 
 func newListClient(addr string) *listClient {
@@ -112,11 +114,14 @@ func (c *listClient) follow(op []byte, take func(frame []byte) (isDone bool, err
 	}
 	isDone := false
 	handle := func(op byte, payload []byte) (err error) {
+		isError := bytes.HasPrefix(payload, []byte(`{"op":"error"`))
 		switch {
 		case isDone:
 		case op == rig.OpPing: // The node paces lists by its pings.
 			return c.send(rig.OpPong, payload)
-		case op == rig.OpClose, bytes.HasPrefix(payload, []byte(`{"op":"error"`)):
+		case isError && c.onError != nil:
+			return c.onError(payload)
+		case isError, op == rig.OpClose:
 			return fmt.Errorf("%w %.200q", errNodeSays, payload)
 		default:
 			isDone, err = take(payload)

@@ -14,6 +14,7 @@ const (
 	roomLast       = 50 // A room opens with so many records.
 	roomRecords    = 60 // A room has more records than it opens with, so that a node can send the wrong ones.
 	popularRooms   = 100
+	allRooms       = math.MaxInt
 )
 
 // A wakeLayout says which records a topic of the scenarios wake-… has.
@@ -36,6 +37,7 @@ type kafkaLink struct {
 	isProxied  bool          // The nodes reach Kafka through a fetchProxy, which the other fields need.
 	roundTrip  time.Duration // Connecting and each request take so much longer, and these delays overlap.
 	fetchDelay time.Duration // Each fetch holds up its connection for so long, as with tiered storage.
+	fetchSlots int           // The brokers together spend that delay on so many fetches at once. Zero means on any number.
 	isSecure   bool          // The nodes use TLS and SCRAM.
 }
 
@@ -48,6 +50,8 @@ type wakeCase struct {
 	hasLone   bool // Lone phones come first.
 	hasReader bool // Another client reads the whole topic beside the lone phones.
 	isOnEdge  bool
+
+	bottleneck bottleneck // It is empty unless clients arrive at a fixed rate.
 }
 
 // suitsCentrifugo reports whether the nodes do what Centrifugo does: they keep the history of single keys in memory.
@@ -56,7 +60,7 @@ func (c wakeCase) suitsCentrifugo() bool { return c.isCached && !c.isUnread }
 // sharesProcesses reports whether the nodes of one case can serve the other without a restart.
 func (c wakeCase) sharesProcesses(other wakeCase) bool {
 	return c.wakeSetup == other.wakeSetup && c.kafkaLink == other.kafkaLink && c.isOnEdge == other.isOnEdge &&
-		c.isIntake == other.isIntake
+		c.isIntake == other.isIntake && c.bottleneck == other.bottleneck
 }
 
 func (c wakeCase) withoutLone() wakeCase {
@@ -140,7 +144,7 @@ func wakeScenarios() []Scenario {
 	popular.rooms, secure.isSecure, edge.isOnEdge = popularRooms, true, true
 	mapped.wakeSetup = wakeSetup{wakeLayout: spread, isMapped: true}
 	withRooms := func(c wakeCase) wakeCase {
-		c.rooms = math.MaxInt
+		c.rooms = allRooms
 		return c
 	}
 	variant := func(name, where string, c wakeCase) []Scenario {
@@ -180,5 +184,6 @@ func wakeScenarios() []Scenario {
 				wakeLayout{each: 100, isShort: true}, 5*time.Millisecond, 0.85),
 			proxied("dense-1000", "1,000 records each", wakeLayout{each: 1000, isShort: true}, 0, 0.85),
 			proxied("dense-full", "each key fills its partition", wakeLayout{isShort: true}, 0, 0.85),
-		})
+		},
+		openScenarios())
 }

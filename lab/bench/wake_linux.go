@@ -356,7 +356,7 @@ func (n *wakeNodes) stop() (err error) {
 
 // start starts stopped nodes with the case's link to Kafka, and does not wait for them.
 func (n *wakeNodes) start(b *bench, c wakeCase) (err error) {
-	env, brokers := slices.Clone(n.env), b.brokers
+	env, brokers := slices.Concat(n.env, c.bottleneck.env()), b.brokers
 	var secure *tls.Config
 	if c.isSecure {
 		env, brokers, secure = append(env, b.secure.nodeEnv()...), []string{b.secure.addr()}, b.secure.tls
@@ -470,7 +470,9 @@ func (b *bench) measurePhones(ctx context.Context, s *Scenario, server string, n
 	if s.wake.hasLone {
 		err = n.measureLone(ctx, pid, s.wake.hasReader, b.o.Duration, v)
 	}
-	if err == nil && s.Clients > 0 {
+	if s.wake.bottleneck != "" {
+		err = b.measureOverloads(ctx, s, n, pid, v)
+	} else if err == nil && s.Clients > 0 {
 		err = n.measureCrowd(ctx, s, b.clientsOf(s), b.o.Duration, v)
 	}
 	if s.wake.rooms > 0 {
@@ -511,7 +513,7 @@ func (n *wakeNodes) measureCrowd(ctx context.Context, s *Scenario, atATime int, 
 	}
 	n.noteTraffic(v, "each", len(waits))
 	switch {
-	case s.wake.isProxied, s.wake.isCached:
+	case s.wake.isProxied, s.wake.isCached, s.wake.bottleneck != "":
 	case s.Clients == usualPhones:
 		n.usualRate = rate
 	case n.usualRate > 0:
