@@ -92,8 +92,8 @@ func TestLargePageThatWaitsForABackfillDelaysNoOther(t *testing.T) {
 	})
 }
 
-// The clients send a sub and an unsub together to learn where a subscription starts. The unsub used to end the sub's wait
-// for the backfill, so a second view of a room opened empty.
+// The clients send a sub and an unsub together to learn where a subscription starts. The unsub used to end the sub's
+// wait for the backfill, so a second view of a room opened empty.
 func TestUnsubShortensNoAnswerAndBlocksNothing(t *testing.T) {
 	for takes, isLimited := range map[time.Duration]bool{2 * time.Second: false, time.Hour: true} {
 		simnet.Bubble(t, func(t *testing.T) {

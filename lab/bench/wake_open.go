@@ -2,7 +2,7 @@ package bench
 
 import "time"
 
-// This file has the scenarios wake-open-…, in which clients arrive at a fixed rate, however slowly the node serves them.
+// This file has the scenarios wake-open-…, in which clients arrive at a fixed rate, however slow the node is.
 
 // A bottleneck is what limits the rooms that a node opens.
 type bottleneck string

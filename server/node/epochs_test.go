@@ -44,7 +44,7 @@ func TestARoomKeepsItsPastAfterManyRestarts(t *testing.T) {
 			subLast(t, c.addr(0), subject, 1000) // This starts the backfill of the merged epoch.
 			time.Sleep(time.Minute)
 			subbed, msgs := subLast(t, c.addr(0), subject, 5)
-			end, earlier, _ := scrollBack(t, c, subject, vectorText(subbed.At), 40, func() {})
+			end, earlier, _ := scrollBack(t, c, subject, vectorText(subbed.At), 4, func() {})
 			wantMessages(t, "pages of "+subject, append(earlier, msgs...), unserved+1, r.written)
 			if limited := end.Get("Tidewire-Last-Limited"); limited != "start" {
 				t.Errorf("the pages of %s end with %q", subject, limited)

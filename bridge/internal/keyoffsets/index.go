@@ -30,8 +30,8 @@ type Config struct {
 	LogStart func(context.Context, port.TopicPartition) (port.Offset, error)
 	// FirstServed returns the first of those offsets that clients may get. Its error means that this is not known yet.
 	FirstServed func(context.Context, port.TopicPartition) (port.Offset, error)
-	// LiveEpochs returns all epochs of a partition that a lookup can still name. The index deletes the files of the others,
-	// so isKnown must be false if there may be more.
+	// LiveEpochs returns all epochs of a partition that a lookup can still name. The index deletes the files of the
+	// others, so isKnown must be false if there may be more.
 	LiveEpochs func(t Topic, partition int32) (live []LiveEpoch, isKnown bool)
 	Log        zerolog.Logger
 }

@@ -17,8 +17,8 @@ type topic struct {
 	files      []*file // The oldest is first. The list is replaced, and never changed.
 	bytes      int64
 	isObsolete bool // The settings have changed, so only a return to the earlier ones would use the files.
-	// ends has the series that have ended, each with the offset below which it is still live, or 0. The map is replaced,
-	// and never changed.
+	// ends has the series that have ended, each with the offset below which it is still live, or 0. The map is
+	// replaced, and never changed.
 	ends map[seriesID]port.Offset
 
 	isLimited bool // The index is full, and would evict the topic's oldest file for more of its records.

@@ -6,7 +6,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// A list of epochs has a limit, but Kafka may keep a record for ever, and readers get only records that have a position.
+// A list of epochs has a limit, but Kafka may keep a record for ever, and readers get only records with a position.
 // So a list that is too long merges old epochs. Their records get positions in the merged epoch, and their former
 // positions become unknown: a reader with one gets a gap, and continues from the start of the merged epoch.
 //
@@ -15,8 +15,8 @@ import (
 //
 //  1. Only epochs that continue each other are merged, so each truncation and each hole stays in the list.
 //  2. An epoch's number determines its first offset, so a position means the same record on every node that knows it.
-//  3. The merged epoch takes the unused number after that of the epoch before it. After a power loss or a restore from a
-//     backup, clients may have positions beyond the end of an ordinary epoch, and those must stay unknown.
+//  3. The merged epoch takes the unused number after that of the epoch before it. After a power loss or a restore from
+//     a backup, clients may have positions beyond the end of an ordinary epoch, and those must stay unknown.
 //  4. The epoch that began after a start, a reset or a move is never merged, because its number says when that was.
 
 // shortenedTo returns a list of at most n epochs, without changing l. It drops the oldest only if it can merge none.

@@ -9,7 +9,7 @@ import (
 	"github.com/tidewire/tidewire/bridge/port"
 )
 
-// isShortened reports whether a list has the offsets of a contiguous one, and all but three of its epochs are the newest.
+// isShortened reports whether a list has the offsets of a contiguous one, and after three epochs its newest ones.
 func isShortened(short, whole EpochList) bool {
 	_, _, hasHole := short.Hole(whole[0].First, whole.Last().End)
 	return short[0] == whole[0] && !hasHole && slices.Equal(short[3:], whole[len(whole)-len(short)+3:])
@@ -65,7 +65,7 @@ func TestPositionsBeyondAnEpochStayUnknown(t *testing.T) {
 	}
 }
 
-// Nodes apply the same operations, but have different limits, drop epochs as 0.12.0 does, and take each other's snapshots.
+// Nodes apply the same operations, but have different limits, drop epochs as 0.12.0 does, and exchange snapshots.
 func TestAPositionMeansOneOffsetOnAllNodes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		last := EpochRange{Epoch: 1}
