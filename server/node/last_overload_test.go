@@ -79,26 +79,28 @@ func TestASlowBrokerRefusesRoomsAndIsNamed(t *testing.T) {
 	})
 }
 
-// The index lacks the records from before the first start. Clients scan all partitions for as long as that is so.
-func TestABackfillKeepsUpWithScans(t *testing.T) {
+// The index lacks the records from before the first start, in many partitions of a distant broker.
+func TestABackfillReadsSeveralPartitionsAtOnce(t *testing.T) {
 	t.Parallel()
 	simnet.Bubble(t, func(t *testing.T) {
-		const partitions = 24
+		const partitions, fetch = 24, 500 * time.Millisecond
 		var delay atomic.Int64
 		r := newSlowRooms(t, partitions, &delay)
 		r.others = 4 * partitions
-		r.write(2)
-		c := startCluster(t, r.aKafka, 1, "t", func(cfg *config.Config) { shortCache(cfg); cfg.Limits.Since = time.Hour })
-		delay.Store(int64(time.Second))
-		for i := range r.others {
-			dial(t, c.addr(0)).raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":"/t/other%d","since":%d}`, i, time.Now().Add(-time.Minute).UnixMilli()))
+		r.write(1)
+		c := startCluster(t, r.aKafka, 1, "t", func(cfg *config.Config) { cfg.Limits.Since = time.Hour })
+		delay.Store(int64(fetch))
+		k := dial(t, c.addr(0))
+		k.raw(`{"op":"sub","id":1,"subject":"/t/nobody","last":1}`) // It may be in any partition.
+		most, busy := 0, time.Duration(0)
+		for range 60 {
+			time.Sleep(fetch)
+			if waiting := c.nodes[0].node.bridge.KeyIndexStatus().Waiting; waiting > 0 {
+				most, busy = max(most, waiting), busy+fetch
+			}
 		}
-		eventually(t, "the backfill to begin", func() bool { return metricOf(c, "tidewire_key_index_backfills") > partitions/2 })
-		began := time.Now()
-		eventually(t, "the backfill to end", func() bool { return metricOf(c, "tidewire_key_index_backfills") == 0 })
-		if took := time.Since(began); took > partitions/3*time.Second {
-			t.Errorf("the backfill has taken %v for %d fetches of a second", took, partitions)
+		if most < partitions/2 || busy > partitions/2*fetch {
+			t.Errorf("up to %d partitions have waited for %v", most, busy)
 		}
-		time.Sleep(10 * time.Second)
 	})
 }

@@ -60,8 +60,6 @@ func (s *keySearch) pauseWithoutPermit(ctx context.Context, pause time.Duration)
 	s.releasePermit()
 	select {
 	case <-time.After(min(pause, left)):
-	case <-s.op.Unsubscribed:
-		return false
 	case <-ctx.Done():
 		return false
 	}
