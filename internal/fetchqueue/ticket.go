@@ -2,6 +2,7 @@ package fetchqueue
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
@@ -97,11 +98,13 @@ func (t *Ticket) Add(r *Request, isLong bool) {
 	t.scheduler.update(func(c *core, now int64) { c.add(t, r, isLong, now) })
 }
 
-// Assign gives an idle ticket the place of a request, even if it has had a better one.
-func (t *Ticket) Assign(r *Request, isLong bool) {
+// Assign is Add for at least one request. The ticket must be idle, and gives up the place that it has had.
+func (t *Ticket) Assign(requests iter.Seq[*Request], isLong bool) {
 	t.scheduler.update(func(c *core, now int64) {
 		t.request = nil
-		c.add(t, r, isLong, now)
+		for r := range requests {
+			c.add(t, r, isLong, now)
+		}
 	})
 }
 

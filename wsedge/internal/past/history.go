@@ -44,14 +44,13 @@ const (
 // HistorySince returns the first records from op.StartTime on or after op.Resume, at most limit. It adds
 // a warning to the op if any are missing.
 func (svc *Service) HistorySince(ctx context.Context, op *protocol.Op, view bridge.TopicView, limit int) (*protocol.TimedHistory, *protocol.Error) {
-	who := rights.UserIn(ctx)
-	request := svc.Limits.Fetches.NewRequest(sched.User(who))
+	request := svc.Limits.Fetches.NewRequest(sched.User(rights.UserIn(ctx)))
 	for {
 		found, reach, oe := svc.startHistory(ctx, op, view)
 		if oe != nil {
 			return nil, oe
 		}
-		c := &historyCollector{svc: svc, who: who, request: request, op: op, view: view, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
+		c := &historyCollector{svc: svc, who: rights.UserIn(ctx), request: request, op: op, view: view, limit: limit, maxBytes: maxTimedHistoryBytes, history: protocol.TimedHistory{Reach: reach}}
 		err := c.readAll(ctx, found, 1) // Each partition that is being read may take maxTimedHistoryBytes.
 		// Nothing has been sent yet, so the history can simply start again.
 		if (errors.Is(err, errNewEpoch) || errors.Is(err, ErrNotYet)) && mono.Sleep(ctx, historyRetry) == nil {

@@ -29,7 +29,7 @@ const (
 	searchPartitions, maxSearchReaders = 64, 8192
 	// A search may make spareFetches, and two for each record that it wants and for each partition.
 	spareFetches = 100
-	// A search ends with what it has searchTime after its first fetch, which leaves time to answer before the op's timeout.
+	// A search ends with what it has searchTime after its first fetch, so that it answers before the op's timeout.
 	searchTime = 5 * time.Second
 )
 
@@ -109,10 +109,9 @@ type keySearch struct {
 }
 
 func (svc *Service) search(ctx context.Context, op *protocol.Op, view bridge.TopicView, keepsFrames bool) (*keySearch, *protocol.Error) {
-	who := rights.UserIn(ctx)
-	request := svc.Limits.Fetches.NewSearch(sched.User(who), op.Last)
+	request := svc.Limits.Fetches.NewSearch(sched.User(rights.UserIn(ctx)), op.Last)
 	for {
-		s := &keySearch{svc: svc, who: who, request: request, op: op, keepsFrames: keepsFrames, asked: time.Now()}
+		s := &keySearch{svc: svc, who: rights.UserIn(ctx), request: request, op: op, keepsFrames: keepsFrames, asked: time.Now()}
 		err := s.run(ctx, view)
 		if err == nil {
 			return s, nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
@@ -58,9 +59,7 @@ func (s *keySearch) pauseWithoutPermit(ctx context.Context, pause time.Duration)
 	}
 	wasLarge := s.endLarge != nil
 	s.releasePermit()
-	select {
-	case <-time.After(min(pause, left)):
-	case <-ctx.Done():
+	if mono.Sleep(ctx, min(pause, left)) != nil {
 		return false
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline) // A free permit is granted also after the deadline.

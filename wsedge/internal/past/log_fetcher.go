@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/fetchqueue"
-	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/waitctx"
 	"github.com/tidewire/tidewire/wsedge/rights"
@@ -60,7 +59,7 @@ func (f *fetcher) replay(ctx context.Context, from bridge.Offset, before func(co
 func (f *fetcher) beginFetch(request *fetchqueue.Request, isLong bool) {
 	f.cpu.Class, f.cpu.KeepsClass, f.cpu.Began = sched.ShortRead, true, request.Asked()
 	if isLong {
-		f.cpu.Class, f.cpu.Began = sched.LongRead, mono.Now()
+		f.cpu.Class, f.cpu.Began = sched.LongRead, 0
 	}
 }
 

@@ -3,6 +3,7 @@ package past
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/tidewire/tidewire/bridge"
@@ -140,7 +141,7 @@ func (q *readQueue) startPasses() {
 }
 
 func (q *readQueue) startPass(g *readerGroup) {
-	p := &pass{fetcher: q.newFetcher(g.oldest.who, wholeFetch), isSlow: g.isSlow, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset}
+	p := &pass{fetcher: q.newFetcher(g.first.who, wholeFetch), isSlow: g.isSlow, isForLimit: q.stopsEarly(g), first: g.offset, at: g.at, offset: g.offset}
 	if q.reads.svc.Crew.TryGo(p.run) {
 		q.passes = append(q.passes, p)
 	} else {
@@ -214,13 +215,8 @@ func (p *pass) beforeFetch(context.Context) error {
 	if !p.isFetching {
 		return errNobodyWaits
 	}
-	p.beginFetch(g.oldest.request, q.isLong(g))
-	p.ticket.Assign(g.oldest.request, q.isLong(g))
-	for r := range g.readers {
-		if !r.request.HasBegun() {
-			p.ticket.Add(r.request, q.isLong(g))
-		}
-	}
+	p.beginFetch(g.first.request, q.isLong(g))
+	p.ticket.Assign(maps.Values(g.readers), q.isLong(g))
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/cache"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/limiter"
 	"github.com/tidewire/tidewire/wsedge/rights"
 )
@@ -60,8 +61,8 @@ type readerGroup struct {
 	groupKey
 	offset  bridge.Offset // where to fetch them
 	needs   bridge.Offset // the least LogReader.needs of its readers
-	oldest  *LogReader    // The fetch has the place of its request. It may have left the group.
-	readers map[*LogReader]struct{}
+	first   *LogReader    // The fetch is decoded with its priority. It may have left the group.
+	readers map[*LogReader]*fetchqueue.Request
 }
 
 type groupKey struct {
@@ -114,15 +115,12 @@ func (q *readQueue) enqueue(r *LogReader) {
 	place := r.place()
 	g := q.groups[place]
 	if g == nil {
-		g = &readerGroup{groupKey: place, needs: r.needs, oldest: r, readers: make(map[*LogReader]struct{})}
+		g = &readerGroup{groupKey: place, needs: r.needs, first: r, readers: make(map[*LogReader]*fetchqueue.Request)}
 		q.groups[place] = g
 	}
 	g.offset, g.needs = max(g.offset, r.offset), min(g.needs, r.needs)
-	if r.request.Asked() < g.oldest.request.Asked() {
-		g.oldest = r
-	}
 	r.wait = waitQueued
-	g.readers[r] = struct{}{}
+	g.readers[r] = r.request
 	if p := q.passFor(g); p == nil {
 		q.startPass(g)
 	} else if !r.request.HasBegun() {
