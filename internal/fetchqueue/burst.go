@@ -3,7 +3,7 @@ package fetchqueue
 import "time"
 
 // burstTime is how soon after its arrival a search of a burst must be done. An op may take ten seconds.
-const burstTime = 8 * time.Second
+const burstTime = 9 * time.Second
 
 // A burst is what a flow has done since its queue was last empty. It spares the searches at the start of a crowd, which
 // may be all that come: if they were refused, the broker would be idle until their retries. Later searches get no more

@@ -218,7 +218,7 @@ func TestACrowdGetsTheCapacity(t *testing.T) {
 			s.runFor(time.Minute)
 			served, longest := s.served(*crowd)
 			_, lastingWait := s.served((*crowd)[len(*crowd)/2:])
-			if served < 32*seconds || longest > burstTime+time.Second || lastingWait > Patience+time.Second {
+			if served < 32*seconds || longest > burstTime+time.Second/2 || lastingWait > Patience+time.Second {
 				s.t.Errorf("at %v times the capacity, %d searches are served, in up to %v, and later in %v", load, served, longest, lastingWait)
 			}
 			refused := slices.DeleteFunc(*crowd, func(r *simReader) bool { return r.done == r.fetches })
@@ -243,7 +243,7 @@ func TestABurstIsServedAsFarAsTimeAllows(t *testing.T) {
 				crowd = append(crowd, s.ask(simReader{}))
 			}
 			s.runFor(time.Minute)
-			if served, longest := s.served(crowd); served < 200 || longest > burstTime+time.Second {
+			if served, longest := s.served(crowd); served < 200 || longest > burstTime+time.Second/2 {
 				s.t.Errorf("%d of %d are served, and one has taken %v", served, size, longest)
 			}
 		})
