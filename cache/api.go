@@ -1,5 +1,6 @@
-// Package cache keeps the recent records of every partition in memory, and makes them into frames
-// that are ready to send when a reader first needs them.
+// Package cache keeps the recent records of every partition in memory, and returns them as frames
+// that are ready to send. Readers at the end of a log share its frames. Older records are compressed
+// (pack.go), and a reader makes the frames of only those that it gets (frames.go).
 //
 // Each partition has a Log: an append-only sequence of entries in segments, with the entries of
 // each key linked to each other. The log is also the queue: a reader holds only an Index, that of
@@ -7,7 +8,7 @@
 // has left the log.
 //
 // One goroutine appends to a Log; any number may read it. A Store owns the Logs, the memory budget
-// that they share, and expiry.
+// that they share, expiry and packing.
 package cache
 
 import "time"
@@ -49,14 +50,14 @@ type Batch struct {
 	// Encode appends the frame of record i to dst. prev is the position of the previous record with
 	// the same key, if the log still has that record.
 	Encode func(dst []byte, i int, prev Position, hasPrev bool) []byte
-	// Keep appends what Frame needs to make the frame of record i later, when a client first reads
-	// it. Frame is called with the log's lock held, and the log uses the Frame of its last batch.
-	// Either all batches of a log have both functions or none has; without them frames are made at
-	// once.
+	// Keep appends what Frame needs to make the frame of record i later, whenever a client reads it.
+	// Readers call Frame concurrently and without a lock, and it must not keep its arguments. The log
+	// uses the Frame of its last batch. Either all batches of a log have both functions or none has;
+	// without them frames are made at once.
 	Keep  func(dst []byte, i int) []byte
 	Frame func(dst, kept []byte, r Record, prev Position, hasPrev bool) []byte
-	// MaxUnframed is how many records, or kilobytes from Keep, may wait in one segment, as their
-	// frames are all made in one go. 0: as many as suit a Frame that takes a microsecond.
+	// MaxUnframed is how many records without a ready frame one read may return, which limits its time.
+	// Set it if Frame is slow. 0: as many as suit a Frame that takes a microsecond.
 	MaxUnframed int
 	// SameAsPrevious reports whether record i repeats the record before it under another key. A
 	// long record is then stored once for all its keys (shared.go). It is not called for i = 0.
@@ -81,7 +82,7 @@ type Bounds struct {
 	Head  Position // records up to here are in the log or have left it
 }
 
-// Item is one record that a read found. Frame points into the cache: it is read-only and valid for
+// Item is one record that a read found. Other readers may share Frame: it is read-only and valid for
 // as long as it is referenced. Methods that only locate records, Newest… and Older…, leave it nil.
 type Item struct {
 	Index     Index
@@ -100,7 +101,7 @@ type Read struct {
 	Gap *Gap
 	// Behind is true if the index asked for has left the log. No other field is set then.
 	Behind bool
-	// Made is true if frames were made for this read, which may take milliseconds. The caller lets
-	// other readers run before it continues.
+	// Made is true if this read has called a slow Frame (see Batch.MaxUnframed), which may take
+	// milliseconds. The caller lets other readers run before it continues.
 	Made bool
 }

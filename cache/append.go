@@ -25,6 +25,10 @@ type builder struct {
 	start    Index      // index of the first entry of the batch
 	next     Index      // index of the next entry
 	hints    hints
+
+	// These two are of the last batch that had records.
+	frame       frameFunc
+	maxUnframed int
 }
 
 // hints are the sizes that a new segment starts with: those of the last one. So a busy log fills
@@ -62,26 +66,32 @@ func (l *Log) begin() *builder {
 	return b
 }
 
-// roll seals the last segment and starts a new one.
+// close seals an open segment, and notes its sizes for the next one.
+func (b *builder) close(s *segment) {
+	b.hints = hints{len(s.arena), len(s.keys), len(s.entries)}
+	s.seal()
+}
+
+// roll closes the last segment and starts a new one.
 func (b *builder) roll(arrived int64) *segment {
-	if s := b.last(); s != nil && !s.shared {
-		b.hints = hints{len(s.arena), len(s.keys), len(s.entries)}
-		s.seal()
+	if s := b.last(); s != nil && s.phase == segmentOpen {
+		b.close(s)
 	}
 	s := &segment{unframed: b.unframed, base: b.next, first: arrived, newest: arrived}
 	b.work = append(b.work, s)
 	return s
 }
 
-// segmentFor returns the last segment, or a new one if the last is full or too old.
+// segmentFor returns the last segment, or a new one if the last is full or too old. It also starts one if the last
+// has content and the log has got a reader, so that live records have frames that all readers share.
 func (l *Log) segmentFor(arrived int64) *segment {
 	s, b := l.build.last(), &l.build
 	limit := l.store.cfg.SegmentBytes
 	switch {
-	case s == nil, s.shared,
+	case s == nil, s.phase != segmentOpen,
 		arrived-s.first > l.store.rollAfter, arrived < s.newest,
 		len(s.arena) >= limit, len(s.keys) >= limit, len(s.entries) >= limit/int(entrySize),
-		s.unframed && max(len(s.entries), len(s.arena)>>10) >= l.maxUnframed:
+		s.unframed && !b.unframed:
 		return b.roll(arrived)
 	}
 	return s
@@ -168,7 +178,7 @@ func (l *Log) append(batch Batch) (first Index, fresh, ok bool) {
 		}
 		l.boundEntries(len(batch.Records))
 		b.unframed = batch.Keep != nil && !l.recentlyRead.Load()
-		l.frame, l.maxUnframed = batch.Frame, cmp.Or(batch.MaxUnframed, defaultMaxUnframed)
+		b.frame, b.maxUnframed = batch.Frame, cmp.Or(batch.MaxUnframed, defaultMaxUnframed)
 		b.pending = b.pending.grown(len(batch.Records))
 		for i := range batch.Records {
 			l.add(&batch, i, arrived)
@@ -309,6 +319,9 @@ func (l *Log) appendGap(g Gap) (first Index, fresh, ok bool) {
 	b := l.begin()
 	arrived, _ := l.arrival(time.Time{})
 	l.boundEntries(1)
+	if last := b.last(); last != nil {
+		b.unframed = last.unframed // A gap has no frame, so it fits into either kind of segment.
+	}
 	s := l.segmentFor(arrived)
 	b.push(s, entry{
 		epoch: g.At.Epoch, seqno: g.At.Seqno, end: uint32(len(s.arena)),
@@ -339,6 +352,9 @@ func (l *Log) publish(head Position, gap *Gap) (fresh bool) {
 
 	l.rw.Lock()
 	l.index = index
+	if gap == nil && b.start < b.next {
+		l.frame, l.maxUnframed = b.frame, b.maxUnframed
+	}
 	if !wasEmpty {
 		*l.segs[len(l.segs)-1] = b.tail
 	}

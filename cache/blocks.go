@@ -29,6 +29,7 @@ const blockSize = int64(unsafe.Sizeof(block{}) + unsafe.Sizeof(prefixSet{}))
 
 // seal is called when the segment gets no more entries.
 func (s *segment) seal() {
+	s.phase = segmentClosed
 	s.clip()
 	if n := len(s.entries) / blockEntries; n > 0 {
 		blocks := make([]block, n)

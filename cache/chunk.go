@@ -71,36 +71,22 @@ func (c Chunk) Count() int {
 	return len(c.entries)
 }
 
-// ReadAll returns the records from an index on: at most maxBytes of frames, but at least one record
-// if there is one. It returns only records that are stored together, so only an empty chunk means
-// the end of the log. Any goroutine may call it. It allocates nothing unless frames must be made.
-func (l *Log) ReadAll(from Index, maxBytes int) Chunk {
-	l.rw.RLock()
-	defer l.rw.RUnlock()
-	if from < l.start || from > l.end {
-		return Chunk{Behind: true}
+// startingAt returns the chunk without the records before index i, which must be one of its own.
+func (c Chunk) startingAt(i Index) Chunk {
+	if k := int(i - c.From); k > 0 {
+		skipped := c.frameEnd(k - 1)
+		c.Bytes, c.From, c.start, c.entries = c.Bytes[skipped:], i, c.start+uint32(skipped), c.entries[k:]
 	}
-	if from == l.end {
-		return Chunk{From: from, Next: from}
+	return c
+}
+
+// limitedTo returns the chunk's first records: at most maxBytes of frames, but at least one record if it has one.
+func (c Chunk) limitedTo(maxBytes int) Chunk {
+	if c.Count() == 0 {
+		return c
 	}
-	made := false
-	s := l.framed(locate(l.segs, from), from, 0, &made)
-	if s == nil {
-		return Chunk{Behind: true}
-	}
-	limit, gap := l.gapFrom(from)
-	if gap != nil && limit == from {
-		return Chunk{From: from, Next: from + 1, Gap: gap, entries: s.entries[from-s.base : from-s.base+1]}
-	}
-	limit = min(limit, s.end())
-	lo, hi := from-s.base, limit-s.base
-	start := s.frameStart(from)
-	run := s.entries[lo:hi]
-	n := sort.Search(len(run), func(k int) bool { return int(run[k].end-start) > maxBytes })
-	n = max(n, 1)
-	end := run[n-1].end
-	return Chunk{
-		Bytes: s.arena[start:end:end], From: from, Next: from + Index(n),
-		Made: made, start: start, entries: run[:n:n],
-	}
+	n := max(1, sort.Search(len(c.entries), func(k int) bool { return c.frameEnd(k) > maxBytes }))
+	end := c.frameEnd(n - 1)
+	c.Bytes, c.Next, c.entries = c.Bytes[:end:end], c.From+Index(n), c.entries[:n:n]
+	return c
 }

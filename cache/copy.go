@@ -18,6 +18,19 @@ type Copied struct {
 // before is the position that the first record follows, and next the index to continue from. No
 // records: there are no more.
 func (l *Log) Copy(from Index, to Position) (records []Copied, before Position, next Index) {
+	records, spans, before, next := l.locateCopies(from, to)
+	var u unpacker
+	for k, at := range spans {
+		if at.page != u.page {
+			u = unpacker{} // The buffer is not reused, because earlier records refer to it.
+		}
+		records[k].Content = u.bytes(at)
+	}
+	return records, before, next
+}
+
+// locateCopies is the part of Copy that needs the lock. Each record has a span instead of its content.
+func (l *Log) locateCopies(from Index, to Position) (records []Copied, spans []span, before Position, next Index) {
 	l.rw.RLock()
 	defer l.rw.RUnlock()
 	from, before = max(from, l.start), l.base
@@ -30,21 +43,17 @@ func (l *Log) Copy(from Index, to Position) (records []Copied, before Position, 
 		before = locate(l.segs, from-1).pos(from - 1)
 	}
 	if from >= l.end {
-		return nil, before, from
+		return nil, nil, before, from
 	}
 	s := locate(l.segs, from)
 	now := l.store.cfg.Now()
 	for ; from < s.end(); from++ {
-		e := s.at(from)
-		if e.key == keyGap || s.pos(from).After(to) {
+		if s.at(from).key == keyGap || s.pos(from).After(to) {
 			break
 		}
-		r := Record{Pos: s.pos(from), Timestamp: e.timestamp}
-		if e.key != keyNull {
-			r.Key = s.keyAt(e.key)
-		}
 		age := time.Duration(l.store.millis(now)-s.arrivedAt(from)) * time.Millisecond
-		records = append(records, Copied{r, s.arena[s.frameStart(from):e.end], !s.unframed, s.shared, now.Add(-age)})
+		records = append(records, Copied{Record: s.record(from), Framed: !s.unframed, Shared: s.shared, Arrived: now.Add(-age)})
+		spans = append(spans, s.span(from))
 	}
-	return records, before, from
+	return records, spans, before, from
 }

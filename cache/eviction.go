@@ -116,18 +116,6 @@ func (s *Store) evictFor(mine *Log, keep Index) {
 	s.push(mine)
 }
 
-// evictOlder makes room for some bytes, but evicts only segments whose records all arrived before a
-// time, as Store.millis counts it.
-func (s *Store) evictOlder(than, bytes int64) {
-	s.evict.Lock()
-	defer s.evict.Unlock()
-	for s.Room() < bytes {
-		if l := s.oldestLog(); l == nil || l.oldest.Load() >= than || !l.evictOldest(noLimit) {
-			return
-		}
-	}
-}
-
 const noLimit = ^Index(0)
 
 // evictOldest drops the oldest segment if that ends at or before limit, and reports whether it did.

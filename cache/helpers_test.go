@@ -51,6 +51,18 @@ func oneLog(cfg Config) (*Store, *Log) {
 	return s, l
 }
 
+// compressedSegments returns how many segments of a log have pages.
+func compressedSegments(l *Log) (n int) {
+	l.rw.RLock()
+	defer l.rw.RUnlock()
+	for _, s := range l.segs {
+		if s.pages != nil {
+			n++
+		}
+	}
+	return n
+}
+
 // check verifies the internal invariants of the log, and the sizes that it counts.
 func check(t interface {
 	Helper()
@@ -64,6 +76,9 @@ func check(t interface {
 		bytes += s.bytes()
 		if len(s.entries) == 0 {
 			t.Fatalf("segment %d is empty", n)
+		}
+		if s.phase == segmentOpen && n < len(l.segs)-1 || s.pages != nil && s.phase != segmentPacked {
+			t.Fatalf("segment %d of %d is in phase %d, with the pages %v", n, len(l.segs), s.phase, s.pages)
 		}
 		if n > 0 && l.segs[n-1].end() != s.base {
 			t.Fatalf("segment %d starts at %d, the one before ends at %d", n, s.base, l.segs[n-1].end())

@@ -3,20 +3,23 @@ package cache
 import (
 	"bytes"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 )
 
-// TestReadersAndAppendersTogether runs readers of every kind with appenders while memory is short
-// and records expire. Each frame names its record, so a torn or moved frame is detected. Each
+// TestReadersAndAppendersTogether runs readers of every kind with appenders while memory is short,
+// segments are packed and copied, and records expire. Each frame names its record, so a torn or moved frame is detected. Each
 // reader must see the positions of its key rise, and every record unless the reader was too slow.
 func TestReadersAndAppendersTogether(t *testing.T) {
 	clk := newClock()
 	s := NewStore(Config{Budget: 100_000, SegmentBytes: 5_000, TTL: time.Second, Now: clk.Now})
 	const logs, records, keys = 3, 1500, 7
-	frame := func(dst []byte, n int) []byte { return fmt.Appendf(dst, "<%d %d>", n%keys, n) }
+	s.packAfter, s.pageBytes = 0, 200
+	frame := func(dst []byte, n int) []byte { return fmt.Appendf(dst, "<%d %40d>", n%keys, n) }
+	var packed atomic.Int64 // This counts the segments that an appender has seen compressed.
 	var appending, reading sync.WaitGroup
 	var done atomic.Bool
 	for p := range int32(logs) {
@@ -30,17 +33,34 @@ func TestReadersAndAppendersTogether(t *testing.T) {
 				}
 				batch.Encode = func(dst []byte, i int, _ Position, _ bool) []byte { return frame(dst, first+i) }
 				if p > 0 {
-					batch.Keep = func(dst []byte, _ int) []byte { return append(dst, "kept"...) }
-					batch.Frame = func(dst, _ []byte, r Record, _ Position, _ bool) []byte { return frame(dst, int(r.Pos.Seqno)) }
+					batch.Keep = func(dst []byte, i int) []byte { return frame(dst, first+i) }
+					batch.Frame = func(dst, kept []byte, _ Record, _ Position, _ bool) []byte { return append(dst, kept...) }
 				}
 				l.Append(batch)
+				if first%3 == 0 {
+					l.Pack()
+					packed.Add(int64(compressedSegments(l)))
+					runtime.Gosched() // The readers get their turn also on one core.
+				}
+			}
+		})
+		reading.Go(func() {
+			for from := Index(0); !done.Load(); runtime.Gosched() {
+				var copied []Copied
+				copied, _, from = l.Copy(from, at(1, records))
+				for _, r := range copied {
+					if !bytes.Equal(r.Content, frame(nil, int(r.Pos.Seqno))) {
+						t.Errorf("the copy of %v is %q", r.Pos, r.Content)
+						return
+					}
+				}
 			}
 		})
 		for k := range keys {
 			reading.Go(func() {
 				var items []Item
 				last := 0
-				for from := Index(0); ; {
+				for from := Index(0); ; runtime.Gosched() {
 					end := done.Load()
 					r := l.ReadKey(from, fmt.Append(nil, k), 300, items[:0])
 					if k%2 == 1 {
@@ -66,9 +86,9 @@ func TestReadersAndAppendersTogether(t *testing.T) {
 			})
 		}
 		reading.Go(func() {
-			for from := Index(0); ; {
+			for from := Index(0); ; runtime.Gosched() {
 				end := done.Load()
-				c := l.ReadAll(from, 1000)
+				c := l.ReadAll(from, 1000>>(from%3))
 				if c.Behind {
 					from = l.Bounds().Start
 					continue
@@ -89,8 +109,13 @@ func TestReadersAndAppendersTogether(t *testing.T) {
 		})
 	}
 	reading.Go(func() {
-		for !done.Load() {
-			clk.advance(time.Millisecond)
+		for ; !done.Load(); runtime.Gosched() {
+			s.Pack(t.Context())
+		}
+	})
+	reading.Go(func() {
+		for ; !done.Load(); runtime.Gosched() {
+			clk.advance(10 * time.Millisecond)
 			s.Sweep()
 			s.Stats()
 			for _, l := range s.Logs("t") {
@@ -106,7 +131,7 @@ func TestReadersAndAppendersTogether(t *testing.T) {
 	for _, l := range s.Logs("t") {
 		check(t, l)
 	}
-	if st := s.Stats(); st.Bytes > st.Budget || st.Evicted+st.Expired+st.Records != logs*records {
-		t.Fatalf("%+v", st)
+	if st := s.Stats(); st.Bytes > st.Budget || st.Evicted+st.Expired+st.Records != logs*records || packed.Load() == 0 {
+		t.Fatalf("%+v, and %d segments were seen compressed", st, packed.Load())
 	}
 }

@@ -34,29 +34,7 @@ func (l *Log) shared(batch *Batch, i int, arrived int64) *segment {
 		return nil
 	}
 	s := b.roll(arrived)
-	s.unframed, s.shared = true, true
+	s.phase, s.unframed, s.shared = segmentClosed, true, true
 	s.arena, s.keys, s.entries = clip(content), make([]byte, 0, keys), make([]entry, 0, entries)
 	return s
-}
-
-// frameShared returns a segment that has only entry i, with its frame, or nil if the entry has left
-// the log. The caller holds the read lock, before and after; it is released while the frame is
-// made.
-func (l *Log) frameShared(i Index) *segment {
-	l.rw.RUnlock()
-	l.mu.Lock()
-	var frame []byte
-	if i >= l.start {
-		frame = l.appendFrame(nil, locate(l.segs, i), i)
-	}
-	l.mu.Unlock()
-	l.rw.RLock()
-	if i < l.start {
-		return nil
-	}
-	s := *locate(l.segs, i)
-	e := *s.at(i)
-	e.end = uint32(len(frame))
-	s.unframed, s.shared, s.base, s.arena, s.entries = false, false, i, frame, []entry{e}
-	return &s
 }

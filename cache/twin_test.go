@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +27,7 @@ type twinEntry struct {
 	pos     Position
 	key     string // with a prefix that tells null from empty
 	frame   string
+	kept    string // what Keep appends
 	ts      int64
 	arrived time.Time
 	gap     *Gap
@@ -92,9 +94,70 @@ func (w *twin) newest(n int, match func(string) bool) (found []int) {
 	return found
 }
 
-// keptFrom reports whether records from an index on have no frames yet. A read ends before them.
+// keptFrom reports whether the frames of records from an index on are not ready. A read may then end early.
 func keptFrom(l *Log, from int) bool {
-	return slices.ContainsFunc(l.segs, func(s *segment) bool { return s.unframed && s.end() > Index(from) })
+	return slices.ContainsFunc(l.segs, func(s *segment) bool { return !s.hasFrames() && s.end() > Index(from) })
+}
+
+// sameStart compares a read that may end before its limit with the records that fit into that limit.
+func (w *twin) sameStart(t *rapid.T, what string, r Read, found []int, next int, gap *Gap) {
+	n := len(r.Items)
+	if n >= len(found) && (int(r.Next) == next || n == 0) {
+		w.same(t, what, r, found, next, gap)
+		return
+	}
+	w.sameItems(t, what, r.Items, found[:min(n, len(found))])
+	if n < len(found) {
+		next = found[n]
+	}
+	if n == 0 || r.Behind || r.Gap != nil || r.Next <= r.Items[n-1].Index || int(r.Next) > next {
+		t.Fatalf("%s: %+v, want a start of %v", what, r, found)
+	}
+}
+
+// sameCopy copies the log from an index up to a position, and compares.
+func (w *twin) sameCopy(t *rapid.T, l *Log, from int, to Position) {
+	want := from
+	for i := w.start; i < len(w.entries); i++ {
+		if g := w.entries[i].gap; g != nil && !g.At.After(to) {
+			want = max(want, i+1)
+		}
+	}
+	for next := Index(from); ; {
+		records, before, after := l.Copy(next, to)
+		if int(after) != want+len(records) || want < len(w.entries) && before != w.before(want) {
+			t.Fatalf("copy from %d: %d records after %v up to %d, want them from %d", next, len(records), before, after, want)
+		}
+		for _, r := range records {
+			e, content := w.entries[want], w.entries[want].frame
+			if !r.Framed {
+				first := want
+				for r.Shared && w.entries[first].again {
+					first--
+				}
+				content = w.entries[first].kept
+			}
+			if r.Pos != e.pos || r.Timestamp != e.ts || keyID(r.Key) != e.key || string(r.Content) != content {
+				t.Fatalf("the copy of entry %d is %+v, want %+v", want, r, e)
+			}
+			want++
+		}
+		if next = after; len(records) == 0 {
+			break
+		}
+	}
+	if want < len(w.entries) && !w.entries[want].pos.After(to) {
+		t.Fatalf("the copy up to %v lacks entry %d", to, want)
+	}
+}
+
+// twinText returns bytes that depend on n. Those of each fourth n do not compress.
+func twinText(n, size int) string {
+	text := bytes.Repeat(fmt.Append(nil, n, " "), size)[:size]
+	if n%4 == 0 {
+		_, _ = rand.NewChaCha8([32]byte{byte(n), byte(n >> 8)}).Read(text)
+	}
+	return string(text)
 }
 
 // previous returns the previous entry with the key of entry i, or -1 if the log no longer has it.
@@ -150,14 +213,18 @@ func checkTwin(t *rapid.T) {
 		Budget: budget, TTL: ttl, Now: clk.Now,
 		SegmentBytes: rapid.IntRange(40, 2_000).Draw(t, "segment"),
 	})
+	s.packAfter = rapid.Int64Range(0, 2000).Draw(t, "pack after")
+	s.pageBytes = rapid.SampledFrom([]int{10, 100, 700}).Draw(t, "page")
+	s.recent.limit = rapid.SampledFrom([]int{0, 1000, 1 << 20}).Draw(t, "recent")
+	maxUnframed := rapid.SampledFrom([]int{0, 0, 3}).Draw(t, "max unframed")
 	l, other := s.Log("t", 0), s.Log("t", 1)
 	w := &twin{}
 	later := rapid.Bool().Draw(t, "later") // frames are made when they are read
-	// gone reports whether an entry has left since the last look: frames may take more memory than
-	// what they are made of.
-	gone := func(i int) bool {
-		w.synced(t, l)
-		return i < w.start
+	compare := func(from int) func(*rapid.T, string, Read, []int, int, *Gap) {
+		if keptFrom(l, from) {
+			return w.sameStart
+		}
+		return w.same
 	}
 	drawKey := func() []byte {
 		if rapid.IntRange(0, 3).Draw(t, "rare") == 0 {
@@ -185,7 +252,7 @@ func checkTwin(t *rapid.T) {
 			}
 		},
 		"append": func(t *rapid.T) {
-			var batch Batch
+			batch := Batch{MaxUnframed: maxUnframed}
 			n := rapid.IntRange(0, 12).Draw(t, "n")
 			pos := w.head
 			var want []twinEntry
@@ -202,7 +269,8 @@ func checkTwin(t *rapid.T) {
 				}
 				want = append(want, twinEntry{
 					pos: pos, key: keyID(key), ts: int64(pos.Seqno) * 3,
-					frame: strings.Repeat(string(rune('A'+len(w.entries)%26)), size), arrived: clk.Now(), again: len(want) > 0 && again >= 0 && againBefore,
+					frame: twinText(len(w.entries)+len(want), size), kept: fmt.Sprintf("%*d", len(want)*20, len(w.entries)+len(want)),
+					arrived: clk.Now(), again: len(want) > 0 && again >= 0 && againBefore,
 				})
 				againBefore = again > 0
 				batch.Records = append(batch.Records, Record{key, pos, int64(pos.Seqno) * 3})
@@ -239,7 +307,7 @@ func checkTwin(t *rapid.T) {
 			if later {
 				batch.Keep = func(dst []byte, i int) []byte {
 					enter(i)
-					return fmt.Appendf(dst, "%*d", i*3, first+i)
+					return append(dst, want[i].kept...)
 				}
 				batch.SameAsPrevious = func(i int) bool { return want[i].again }
 				batch.Frame = func(dst, kept []byte, r Record, prev Position, hasPrev bool) []byte {
@@ -286,12 +354,26 @@ func checkTwin(t *rapid.T) {
 				t.Fatalf("entry %d, which arrived at %v, is still in the log at %v", w.start, w.entries[w.start].arrived, clk.Now())
 			}
 		},
+		"pack": func(t *rapid.T) {
+			clk.advance(time.Duration(rapid.IntRange(0, 500).Draw(t, "ms")) * time.Millisecond)
+			s.Pack(t.Context())
+		},
+		"copy": func(t *rapid.T) {
+			w.sameCopy(t, l, drawFrom(), w.before(drawFrom()))
+		},
+		"record": func(t *rapid.T) {
+			i := drawFrom()
+			it, ok := l.Record(Index(i))
+			if ok != (i < len(w.entries) && w.entries[i].gap == nil) {
+				t.Fatalf("record %d: %v", i, ok)
+			}
+			if ok {
+				w.sameItems(t, "record", []Item{it}, []int{i})
+			}
+		},
 		"all": func(t *rapid.T) {
 			from, limit := drawFrom(), drawMax()
 			c := l.ReadAll(Index(from), limit)
-			if c.Behind && gone(from) {
-				return
-			}
 			if c.Behind || int(c.From) != from {
 				t.Fatalf("read from %d: %+v", from, c)
 			}
@@ -327,38 +409,23 @@ func checkTwin(t *rapid.T) {
 			from, limit, key := drawFrom(), drawMax(), drawKey()
 			match := func(k string) bool { return k == keyID(key) }
 			for range 3 {
-				if !w.inParts(t, from, match, func(from Index) Read { return l.ReadKey(from, key, math.MaxInt, nil) }, gone) {
-					return
-				}
-				if keptFrom(l, from) {
-					return
-				}
+				w.inParts(t, from, match, func(from Index) Read { return l.ReadKey(from, key, math.MaxInt, nil) })
 				found, next, gap := w.read(from, limit, match)
 				r := l.ReadKey(Index(from), key, limit, nil)
-				if gone(from) {
-					return
-				}
 				if gap == nil && len(found) > 0 && next < len(w.entries) {
 					next = found[len(found)-1] + 1 // where the real one stops when it is cut short
 				}
-				w.same(t, "key", r, found, next, gap)
-				from = next
+				compare(from)(t, "key", r, found, next, gap)
+				from = int(r.Next)
 			}
 		},
 		"prefix": func(t *rapid.T) {
 			from, limit := drawFrom(), drawMax()
 			prefix := rapid.SampledFrom([]string{"", "a", "a/", "r1", "zz", "long"}).Draw(t, "prefix")
 			match := func(k string) bool { return k != "null" && strings.HasPrefix(k, "k"+prefix) }
-			if !w.inParts(t, from, match, func(from Index) Read { return l.ReadPrefix(from, []byte(prefix), math.MaxInt, nil) }, gone) {
-				return
-			}
-			if keptFrom(l, from) {
-				return
-			}
+			w.inParts(t, from, match, func(from Index) Read { return l.ReadPrefix(from, []byte(prefix), math.MaxInt, nil) })
 			found, next, gap := w.read(from, limit, match)
-			if r := l.ReadPrefix(Index(from), []byte(prefix), limit, nil); !gone(from) {
-				w.same(t, "prefix", r, found, next, gap)
-			}
+			compare(from)(t, "prefix", l.ReadPrefix(Index(from), []byte(prefix), limit, nil), found, next, gap)
 			n := rapid.IntRange(-1, 5).Draw(t, "n")
 			w.samePlaces(t, "newest prefix", l.NewestPrefix([]byte(prefix), n), w.newest(n, match))
 		},
@@ -377,7 +444,7 @@ func checkTwin(t *rapid.T) {
 				{"prefix", func(k string) bool { return k != "null" && strings.HasPrefix(k, "k"+prefix) },
 					func(from Index) Read { return l.LatestPrefix(from, Index(until), []byte(prefix), limit, nil) }},
 			} {
-				w.sameRound(t, of.what, w.round(from, until, of.match), from, until, of.read, gone)
+				w.sameRound(t, of.what, w.round(from, until, of.match), from, until, of.read)
 			}
 		},
 		"newest": func(t *rapid.T) {
@@ -463,12 +530,9 @@ func (w *twin) round(from, until int, match func(string) bool) (places []int) {
 }
 
 // sameRound reads a whole round, read by read, and compares.
-func (w *twin) sameRound(t *rapid.T, what string, want []int, from, until int, read func(Index) Read, gone func(int) bool) {
+func (w *twin) sameRound(t *rapid.T, what string, want []int, from, until int, read func(Index) Read) {
 	for at := Index(from); at < Index(until); {
 		r := read(at)
-		if gone(int(at)) {
-			return
-		}
 		if r.Behind || r.Next <= at || r.Next > Index(until) {
 			t.Fatalf("latest %s of [%d, %d) at %d: %+v", what, from, until, at, r)
 		}
@@ -488,16 +552,12 @@ func (w *twin) sameRound(t *rapid.T, what string, want []int, from, until int, r
 	}
 }
 
-// inParts reads up to a gap or the end, and compares. A read may end early where the next one makes
-// frames. inParts returns false if entries left the log before they were read.
-func (w *twin) inParts(t *rapid.T, from int, match func(string) bool, read func(Index) Read, gone func(int) bool) bool {
+// inParts reads up to a gap or the end, and compares. A read may end early if it makes frames.
+func (w *twin) inParts(t *rapid.T, from int, match func(string) bool, read func(Index) Read) {
 	found, next, gap := w.read(from, math.MaxInt, match)
 	all := Read{Next: Index(from)}
 	for done := false; !done; done = all.Gap != nil || int(all.Next) == len(w.entries) {
 		r := read(all.Next)
-		if gone(int(all.Next)) {
-			return false
-		}
 		if r.Behind || r.Next <= all.Next && int(r.Next) < len(w.entries) {
 			t.Fatalf("from %d: %+v", all.Next, r)
 		}
@@ -505,7 +565,6 @@ func (w *twin) inParts(t *rapid.T, from int, match func(string) bool, read func(
 		all = r
 	}
 	w.same(t, "in parts", all, found, next, gap)
-	return true
 }
 
 func (w *twin) same(t *rapid.T, what string, r Read, found []int, next int, gap *Gap) {

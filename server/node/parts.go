@@ -251,7 +251,7 @@ func (n *Node) leaveGroup(ctx context.Context) error {
 // connects, because that client may need a key that the verifier fetches.
 func (n *Node) startTasks() error {
 	tasks := []func(context.Context){
-		n.runFileChecks, n.topics.Run, n.bridge.Run, n.sweepCache,
+		n.runFileChecks, n.topics.Run, n.bridge.Run, n.sweepCache, n.packCache,
 		n.watchReady, n.watchIsolation, n.logCoordinators, n.warnings.Run, n.watchRefusals,
 		func(ctx context.Context) { warnings.LogExposures(ctx, &n.cfg, n.log) },
 		func(ctx context.Context) { n.survey.Run(ctx, n.replication) },
@@ -282,6 +282,13 @@ func (n *Node) startTasks() error {
 func (n *Node) sweepCache(ctx context.Context) {
 	for mono.Sleep(ctx, time.Second) == nil {
 		n.store.Sweep()
+	}
+}
+
+// packCache has a goroutine of its own, so that a backlog of old segments does not delay expiry.
+func (n *Node) packCache(ctx context.Context) {
+	for mono.Sleep(ctx, time.Second) == nil {
+		n.store.Pack(ctx)
 	}
 }
 

@@ -333,8 +333,8 @@ func TestManyLargeSchemasAtOnce(t *testing.T) {
 	}
 }
 
-// Only few frames with schemas are made in one go. Decoding a value may take 30 µs, and the log is
-// blocked while the frames of a segment are made.
+// Only few frames with schemas are made in one go. Decoding a value may take 30 µs, and other
+// clients wait meanwhile.
 func TestFewValuesAreDecodedAtOnce(t *testing.T) {
 	k, r, f := NewKafka(), NewRaft(), NewSchemaRegistry("A")
 	n := r.AddNode(t, k, "n1", WithSchemas(f))
@@ -345,7 +345,7 @@ func TestFewValuesAreDecodedAtOnce(t *testing.T) {
 	}
 	n.WantNext(Orders0, 10*replica.MaxUndecoded)
 	log, _ := n.Replica.Cfg().Cache.Lookup("orders", 0)
-	if c := log.ReadAll(log.Bounds().End-1, 1<<20); !c.Made || n.Replica.Cfg().Cache.Stats().Segments < 10 {
-		t.Errorf("%d segments, and frames were made: %v", n.Replica.Cfg().Cache.Stats().Segments, c.Made)
+	if c := log.ReadAll(log.Bounds().Start, 1<<20); !c.Made || c.Count() > replica.MaxUndecoded {
+		t.Errorf("the read has %d records, and frames were made: %v", c.Count(), c.Made)
 	}
 }
