@@ -35,6 +35,7 @@ import (
 	"github.com/tidewire/tidewire/internal/usertext"
 	"github.com/tidewire/tidewire/replication"
 	"github.com/tidewire/tidewire/server/config"
+	"github.com/tidewire/tidewire/server/gcpacer"
 	"github.com/tidewire/tidewire/server/node"
 )
 
@@ -208,7 +209,9 @@ func serve(stderr io.Writer) int {
 	for {
 		n, err := node.New(cfg)
 		if err == nil {
+			stopPacer := gcpacer.Start(n.CachedBytes)
 			err = n.Run(ctx)
+			stopPacer()
 		}
 		switch {
 		case err == nil:

@@ -6,8 +6,8 @@ import (
 )
 
 // LimitMemory sets the garbage collector's memory limit, unless GOMEMLIMIT is set. Without a limit the heap
-// grows to twice the live data before it is collected. A cache with half of the container's memory would then get
-// the process killed.
+// outside the cache's records grows to twice its live data before it is collected (see package gcpacer). Large indexes
+// or many connections would then get the process killed.
 //
 // The limit is four fifths of the memory of the container, the service or the machine, or 1.25 times the cache's
 // budget if that is more. The last fifth is for the kernel: sockets, and the pages of the states' files. If the

@@ -279,6 +279,10 @@ func (n *Node) startTasks() error {
 	return nil
 }
 
+// CachedBytes returns the memory of the cache's records. It leaves out the states' indexes, because those consist of
+// many small objects, which the garbage collector must visit. Any goroutine may call it.
+func (n *Node) CachedBytes() int64 { return n.store.LogBytes() }
+
 func (n *Node) sweepCache(ctx context.Context) {
 	for mono.Sleep(ctx, time.Second) == nil {
 		n.store.Sweep()

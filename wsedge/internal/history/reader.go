@@ -40,14 +40,17 @@ func Read(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, parts 
 			r.reels = append(r.reels, &partReader{log: p.Log, next: p.From, end: p.Bounds.End})
 		}
 	}
+	for _, l := range r.reels {
+		l.step = min(readStep, readAhead/len(r.reels))
+	}
 	return r
 }
 
 // ErrHole means that records were dropped from the cache before the Reader reached them.
 var ErrHole = errors.New("records left the cache while they were read")
 
-// Next returns the frame of the next record, or nil after the last. The frame is a part of the
-// cache and must not be changed.
+// Next returns the frame of the next record, or nil after the last. Other readers may share the
+// frame, so it must not be changed.
 func (r *Reader) Next() ([]byte, error) {
 	if r.left == 0 {
 		return nil, nil
@@ -80,8 +83,12 @@ func (r *Reader) Next() ([]byte, error) {
 	return frame, nil
 }
 
-// readStep is how many bytes of frames are read from a partition at a time. They are not copied.
-const readStep = 32 << 10
+// A Reader reads up to readStep bytes of frames from a partition at a time, and up to readAhead from all together. The
+// frames of old records are made for it, and a slow client holds them, so they must not grow with the partitions.
+const (
+	readStep  = 32 << 10
+	readAhead = 256 << 10
+)
 
 // partReader is the part of a history in one partition.
 type partReader struct {
@@ -89,6 +96,7 @@ type partReader struct {
 	next, end cache.Index
 	items     []cache.Item // read but not returned yet
 	store     []cache.Item // the memory of items, for reuse
+	step      int          // It reads so many bytes at a time.
 	begun     bool
 }
 
@@ -101,16 +109,16 @@ func (l *partReader) fill(cpu *sched.Permit, s *subject.Subject, f *filter.Filte
 		l.store = l.store[:0]
 		switch s.Kind {
 		case subject.WholeTopic:
-			ch := l.log.ReadAll(l.next, readStep)
+			ch := l.log.ReadAll(l.next, l.step)
 			next, behind = ch.Next, ch.Behind
 			for k := range ch.Count() {
 				l.store = append(l.store, ch.Item(k))
 			}
 		case subject.KeyPrefix:
-			r := l.log.ReadPrefix(l.next, s.Key, readStep, l.store)
+			r := l.log.ReadPrefix(l.next, s.Key, l.step, l.store)
 			l.store, next, behind = r.Items, r.Next, r.Behind
 		default:
-			r := l.log.ReadKey(l.next, s.Key, readStep, l.store)
+			r := l.log.ReadKey(l.next, s.Key, l.step, l.store)
 			l.store, next, behind = r.Items, r.Next, r.Behind
 		}
 		if behind {

@@ -1,0 +1,81 @@
+// Package gcpacer keeps the heap of a node close to its live size, however large its cache is.
+//
+// By default Go lets the heap grow by its live size between two collections, because the cost of a collection is
+// taken to grow with that size. But the cache's records hold no pointers, so they cost a collection almost nothing.
+// The pacer lowers GOGC until the slack is that of the heap outside the cache, plus a tenth of the cache. The memory
+// limit still applies.
+package gcpacer
+
+import (
+	"context"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+)
+
+const (
+	defaultPercent = 100 // This is Go's default for GOGC, and the highest that the pacer sets.
+	// extraSlack keeps collections rare while there is little outside the cache.
+	extraSlack = 32 << 20
+)
+
+// Start adjusts GOGC after each collection, unless the operator has set that variable. cached returns the bytes of the
+// cache's records. stop waits for the pacer, and restores the default.
+//
+// Only main should call Start, because GOGC is for the whole process.
+func Start(cached func() int64) (stop func()) {
+	if os.Getenv("GOGC") != "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { run(ctx, cached) })
+	return func() {
+		cancel()
+		running.Wait()
+		debug.SetGCPercent(defaultPercent)
+	}
+}
+
+// run follows the collections instead of a timer, because the live heap is known only for their moments. The cache
+// may have a very different size a second later, while it is being filled or packed.
+func run(ctx context.Context, cached func() int64) {
+	for current := defaultPercent; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-nextCollection():
+		}
+		if next := percent(liveBytes(), cached()); next != current { // Each change briefly stops the world.
+			current = next
+			debug.SetGCPercent(next)
+		}
+	}
+}
+
+// nextCollection returns a channel that is closed after a collection.
+func nextCollection() <-chan struct{} {
+	done := make(chan struct{})
+	// The garbage is a pointer, because Go may put small objects without pointers together with live ones.
+	runtime.AddCleanup(new(*byte), func(done chan struct{}) { close(done) }, done)
+	return done
+}
+
+// liveBytes returns the size to which Go applies GOGC: the live heap, the stacks and the globals.
+func liveBytes() (sum int64) {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
+	metrics.Read(samples)
+	for _, s := range samples {
+		sum += int64(s.Value.Uint64())
+	}
+	return sum
+}
+
+// percent returns GOGC for a live size, of which some bytes are cached records.
+func percent(live, cached int64) int {
+	cached = min(cached, live) // The cache may have grown since the collection began.
+	slack := live - cached + cached/10 + extraSlack
+	return int(min(defaultPercent, 100*slack/max(1, live)))
+}
