@@ -125,6 +125,7 @@ func (l *Log) evictOldest(limit Index) bool {
 	if len(l.segs) == 0 || l.segs[0].end() > limit {
 		return false
 	}
+	l.store.evictedUpTo.Store(max(l.store.evictedUpTo.Load(), l.segs[0].newest))
 	l.store.evicted.Add(l.dropSegment())
 	l.finishDrop()
 	return true

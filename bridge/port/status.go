@@ -129,6 +129,11 @@ type CacheStatus struct {
 	Budget  int64       `json:"budget"`
 	Records int64       `json:"records"`
 	Indexes IndexMemory `json:"indexes,omitzero"`
+	// ReachSeconds is how far back the cache has the records of all partitions, except those of mappings with state. It
+	// is nil if the cache is empty, or if the node's version does not say.
+	ReachSeconds *int64 `json:"reach_seconds,omitempty"`
+	// Filling counts the partitions whose older records the node is still reading.
+	Filling int `json:"filling,omitempty"`
 }
 
 // IndexMemory says how much of the cache's budget the indexes of all states take, in bytes.

@@ -193,6 +193,18 @@ func fetchStatus(ctx context.Context, client *http.Client, addr string) (*cluste
 	return &status, nil
 }
 
+// describeCache says how full a cache is, and how far back it reaches if the node knows that.
+func describeCache(c bridge.CacheStatus) string {
+	text := formatBytes(c.Bytes) + " of " + formatBytes(c.Budget)
+	if c.ReachSeconds != nil {
+		text += fmt.Sprintf(", reaches back %v", time.Duration(*c.ReachSeconds)*time.Second)
+	}
+	if c.Filling > 0 {
+		text += ", filling"
+	}
+	return text
+}
+
 // printStatus prints the tables. For each group and partition it uses the coordinator's view, or
 // else the one with the highest term or position.
 func printStatus(w io.Writer, s *clusterStatus) error {
@@ -204,8 +216,8 @@ func printStatus(w io.Writer, s *clusterStatus) error {
 		if !n.Ready {
 			ready = "no: " + strings.Join(n.NotReady, ", ")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%s of %s\t%s\t%s\n", n.Node, n.Client, n.Connections, n.Subscriptions,
-			formatBytes(n.Cache.Bytes), formatBytes(n.Cache.Budget), time.Duration(n.UptimeSeconds)*time.Second, ready)
+		fmt.Fprintf(t, "%s\t%s\t%d\t%d\t%s\t%s\t%s\n", n.Node, n.Client, n.Connections, n.Subscriptions,
+			describeCache(n.Cache), time.Duration(n.UptimeSeconds)*time.Second, ready)
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.Unreachable)) {
 		fmt.Fprintf(t, "%s\t-\t-\t-\t-\t-\tunreachable: %s\n", id, s.Unreachable[id])

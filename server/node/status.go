@@ -61,6 +61,11 @@ func (n *Node) Status() bridge.NodeStatus {
 		_, stuck := n.stuck()
 		s.State = n.bridge.StateTopics()
 		s.Cache.Indexes = n.bridge.IndexMemory()
+		reach, filling, hasRecords := n.bridge.CacheReach()
+		s.Cache.Filling = filling
+		if hasRecords {
+			s.Cache.ReachSeconds = new(int64(reach.Seconds()))
+		}
 		absent := n.topics.Absent() // An absent topic becomes a missing one, so the other order could miss it.
 		s.NotServed = slices.Concat(n.topics.Missing(), stuck)
 		s.Warnings = slices.Concat(absent, n.warnings.OfKafka(), n.quota.Warnings(), n.warnings.OfTopics(), n.refusals.Warnings(), n.userless.Warnings())

@@ -91,14 +91,18 @@ func (p *Partition) flushCacheWrites() {
 	p.deferred = nil
 }
 
-// writeCache changes the log, now or in flushCacheWrites. The caller holds mu.
+// writeCache changes the log, now or in flushCacheWrites. The caller holds mu, unless the write is staged.
 func (p *Partition) writeCache(w cacheWrite) {
-	switch {
-	case p.deferring:
+	log := p.Log
+	if w.arrived.staged != nil {
+		log = w.arrived.staged.log
+	} else if p.deferring {
 		p.deferred = append(p.deferred, w)
-	case w.gap.Reason != "":
-		p.Log.AppendGap(w.gap)
-	default:
-		p.put(w.records, w.arrived)
+		return
+	}
+	if w.gap.Reason != "" {
+		log.AppendGap(w.gap)
+	} else {
+		p.put(log, w.records, w.arrived)
 	}
 }

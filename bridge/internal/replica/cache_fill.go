@@ -1,30 +1,27 @@
 package replica
 
-import "github.com/tidewire/tidewire/bridge/port"
+import (
+	"time"
+
+	"github.com/tidewire/tidewire/bridge/port"
+)
 
 // A cacheFill tracks the filling of one partition's log in the cache with older records. The filler does the reading.
-// The partition's lock guards all fields. Invariants:
+// New records go into the log meanwhile. The partition's lock guards all fields. Invariants:
 //
-//  1. While a fill is active, the writes that arrive through Raft wait in pending, so that the log is in order and
-//     complete. Otherwise pending is empty.
-//  2. done is closed unless a fill is active.
-//  3. run changes whenever a fill begins or ends, so that a worker whose fill was superseded stops writing.
+//  1. done is closed unless active is set.
+//  2. A mapping with state has no job. It is active until its index has caught up: see Locked.OpenLog.
+//  3. A job that is not this struct's was superseded, and changes nothing in the partition.
 type cacheFill struct {
+	// active is true while new readers must wait. The job may continue afterwards, in the background.
 	active bool
 	done   chan struct{}
-	to     port.Offset   // to is where the fill ends: the ledger's next offset when it began.
+	job    *fillJob      // job is nil once the fill has ended.
 	head   port.Position // head is the ledger's head when the last fill began. It stays after the fill.
-
-	run        int
-	claimedRun int // claimedRun is the last run that a worker has taken.
-
-	pending      []func()
-	pendingBytes int
+	// missesBefore is the time before which the log may lack records that neither have expired nor were evicted. It is
+	// zero if the log lacks none.
+	missesBefore time.Time
 }
-
-// maxPendingBytes limits the records that wait for a partition's fill. Beyond it the fill is given
-// up, and resumes from further back are served from Kafka.
-const maxPendingBytes = 32 << 20
 
 func newCacheFill() cacheFill {
 	done := make(chan struct{})
@@ -32,43 +29,53 @@ func newCacheFill() cacheFill {
 	return cacheFill{done: done}
 }
 
-// begin starts a fill, which supersedes an active one. Readers that wait for that one continue to wait.
-func (f *cacheFill) begin(to port.Offset, head port.Position) {
+// blockReaders makes new readers wait. Those that wait for an earlier fill continue to wait.
+func (f *cacheFill) blockReaders(head port.Position) {
 	if !f.active {
 		f.done = make(chan struct{})
 	}
-	f.active = true
-	f.to, f.head = to, head
-	f.run++
+	f.active, f.head = true, head
 }
 
-// claim gives the active fill to a worker. ok is false if there is none, or if another worker has it.
-func (f *cacheFill) claim() (run int, to port.Offset, ok bool) {
-	ok = f.active && f.claimedRun != f.run
-	f.claimedRun = f.run
-	return f.run, f.to, ok
-}
-
-// isCurrent reports whether the worker that has claimed a run may still write to the log.
-func (f *cacheFill) isCurrent(run int) bool { return f.active && f.run == run }
-
-// postpone keeps a write until the active fill ends. If it returns false, too much is pending, and the caller must
-// end the fill.
-func (f *cacheFill) postpone(write func(), bytes int) bool {
-	f.pending = append(f.pending, write)
-	f.pendingBytes += bytes
-	return f.pendingBytes <= maxPendingBytes
-}
-
-func (f *cacheFill) dropPending() { f.pending, f.pendingBytes = nil, 0 }
-
-// end carries out the pending writes of the active fill, and then wakes the readers.
-func (f *cacheFill) end() {
-	for _, write := range f.pending {
-		write()
+// admitReaders ends the wait of readers, and reports whether there was one.
+func (f *cacheFill) admitReaders() bool {
+	if !f.active {
+		return false
 	}
-	f.dropPending()
 	f.active = false
-	f.run++
 	close(f.done)
+	return true
+}
+
+// emptyLog makes the log start at the ledger's head, and supersedes its fill. The caller holds mu.
+func (p *Partition) emptyLog() {
+	p.Log.Reset(p.ledger.Head())
+	p.fill.job, p.fill.missesBefore = nil, time.Now()
+}
+
+// beginFill empties the log, and makes readers wait for its fill. The caller holds mu.
+func (p *Partition) beginFill() {
+	p.fill.blockReaders(p.ledger.Head())
+	if p.MappedWithState() {
+		p.emptyLog()
+		return
+	}
+	p.fill.job, p.fill.missesBefore = newFillJob(p), time.Now()
+}
+
+// CacheReach returns how far back the cache has the records of all partitions, and how many partitions are still being
+// filled. ok is false if the cache has no records. Mappings with state do not count, because they are never filled.
+func (b *Replica) CacheReach() (reach time.Duration, filling int, ok bool) {
+	reach, ok = b.cfg.Cache.Reach()
+	for _, p := range b.Partitions() {
+		p.mu.RLock()
+		if p.fill.job != nil {
+			filling++
+		}
+		if !p.fill.missesBefore.IsZero() && !p.MappedWithState() {
+			reach = min(reach, max(0, time.Since(p.fill.missesBefore)))
+		}
+		p.mu.RUnlock()
+	}
+	return reach, filling, ok
 }

@@ -78,8 +78,8 @@ func TestCopyOfTheNextPartition(t *testing.T) {
 		n := r.AddNode(t, NewKafka(), "n1")
 		for i := range int32(2) {
 			p := n.Replica.Partition(0, bridge.TopicPartition{Topic: "orders", Partition: i}, true)
-			p.SetFilling()
-			if _, err := n.Replica.Fills().Copy(t.Context(), p, 0, 0); err == nil {
+			p.ApplyAlone(&ledger.StartOp{TP: p.TP, Partitions: 2})
+			if err := n.Replica.Fills().Copy(t.Context(), p); err == nil {
 				t.Errorf("%v: copied", failed)
 			}
 		}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	. "github.com/tidewire/tidewire/bridge/internal/bridgetest"
-	"github.com/tidewire/tidewire/bridge/internal/replica"
 	"github.com/tidewire/tidewire/cache"
 )
 
@@ -78,16 +77,17 @@ func TestPartitionIsFilledOnce(t *testing.T) {
 	<-g.entered
 	over, cancel := context.WithCancel(Context(t))
 	cancel()
-	n2.Replica.Fills().Fill(over, n2.Replica.StartedPartition(Orders0)) // as a second worker would; it must return at once
-	if n2.Filled() != 1 {
+	n2.Replica.Fills().Add(n2.Replica.StartedPartition(Orders0))
+	n2.Replica.Fills().FillQueued(over) // as a second worker would; it must return at once
+	if n2.Filled() != 1 || n2.Replica.Fills().Unfinished() != 1 {
 		t.Error("two workers filled the partition")
 	}
 	close(g.gate)
 	n2.WantShown(Orders0, "a@1,1", "b@1,2", "c@1,3", "d@2,1", "e@2,2")
 }
 
-// Records that arrive during a fill are shown after it, in order, and none is missing.
-func TestLiveBatchesWaitForFilling(t *testing.T) {
+// New readers wait for the fill. Records that arrive meanwhile follow its records, and none is missing.
+func TestReadersWaitForFilling(t *testing.T) {
 	k := NewKafka()
 	r, n1, snapshot := history(t, k)
 	g := gated(k)
@@ -99,7 +99,7 @@ func TestLiveBatchesWaitForFilling(t *testing.T) {
 	n1.TakeLead()
 	k.Write(Orders0, "", "g")
 	n2.WantNext(Orders0, 7)
-	if s := n2.Shown(Orders0); len(s) != 0 || n2.Filled() != 1 {
+	if s := n2.Shown(Orders0); fmt.Sprint(s) != "[f@2,3 g@3,1]" || n2.Filled() != 1 {
 		t.Fatalf("shown %v, %d waiting", s, n2.Filled())
 	}
 	short, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
@@ -186,7 +186,7 @@ func TestSnapshotOnARunningNode(t *testing.T) {
 	n2.WantResolve(At(2, 2), bridge.Resolution{Verdict: bridge.FromKafka, Offset: 5, At: At(2, 2)})
 }
 
-// A fill uses no more than the partition's share of the budget, for the newest records. A deleted
+// The node gets ready with the partition's share of half the budget, for the newest records. A deleted
 // topic has no share.
 func TestFillingWithinBudget(t *testing.T) {
 	k := NewKafka()
@@ -210,7 +210,7 @@ func TestFillingWithinBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := n2.Shown(Orders0)
-	if len(got) < 200 || len(got) > 500 || !strings.HasSuffix(got[len(got)-1], "x1999@1,2000") {
+	if len(got) < 200 || len(got) > 250 || !strings.HasSuffix(got[len(got)-1], "x1999@1,2000") {
 		t.Fatalf("%d records, the last %.5s", len(got), got[len(got)-1])
 	}
 	if s := store.Stats(); s.Evicted > 100 {
@@ -218,9 +218,8 @@ func TestFillingWithinBudget(t *testing.T) {
 	}
 }
 
-// Too many records arrive while a fill hangs: the fill is given up, and no record that arrived is
-// missing.
-func TestFillingOvertakenByBytes(t *testing.T) {
+// However many records arrive while a fill hangs, it continues, and no record is missing.
+func TestFillOutlastsALongRaftLog(t *testing.T) {
 	k := NewKafka()
 	r, _, snapshot := history(t, k)
 	g := gated(k)
@@ -230,17 +229,18 @@ func TestFillingOvertakenByBytes(t *testing.T) {
 	n2.Join(snapshot)
 	<-g.entered
 	big := strings.Repeat("x", 4<<20)
-	for range replica.MaxPendingBytes / len(big) {
+	const bigs = 12
+	for range bigs {
 		k.Write(Orders0, "", big)
 	}
 	k.Write(Orders0, "", "last")
+	n2.WantNext(Orders0, k.EndOf(Orders0))
+	close(g.gate)
 	if err := n2.Ready(Context(t), "orders"); err != nil {
 		t.Fatal(err)
 	}
-	n2.WantNext(Orders0, k.EndOf(Orders0))
-	close(g.gate)
 	got := n2.Shown(Orders0)
-	if len(got) != replica.MaxPendingBytes/len(big)+1 || got[len(got)-1] != fmt.Sprintf("last@2,%d", k.EndOf(Orders0)-3) {
+	if len(got) != 5+bigs+1 || got[0] != "a@1,1" || got[len(got)-1] != fmt.Sprintf("last@2,%d", k.EndOf(Orders0)-3) {
 		t.Errorf("%d records shown", len(got))
 	}
 }

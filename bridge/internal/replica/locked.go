@@ -33,16 +33,11 @@ func (l Locked) Filling() bool { return l.p.fill.active }
 
 // BeginFill stops the cached log of a mapping with state. It gets no records, and new readers wait,
 // until OpenLog.
-func (l Locked) BeginFill() { l.p.beginFill() }
+func (l Locked) BeginFill() { l.p.fill.blockReaders(l.p.ledger.Head()) }
 
 // OpenLog makes the cached log of a mapping with state begin at the ledger's head. Only from now on
 // does it have a deletion for each key that leaves a subject, so it is never filled with older records.
 func (l Locked) OpenLog() {
-	p := l.p
-	p.fill.to = p.ledger.Next()
-	if p.fill.active {
-		p.endFill(false)
-	} else {
-		p.Log.Reset(p.ledger.Head())
-	}
+	l.p.emptyLog()
+	l.p.fill.admitReaders()
 }

@@ -51,6 +51,7 @@ func (b *Replica) Apply(group port.GroupID, term port.Term, index uint64, entry 
 		began := mono.Now()
 		res := p.applyWithMappings(term, o, appended)
 		p.giveWay(time.Duration(mono.Now() - began))
+		b.fills.packIfShort(p)
 		results = append(results, res)
 		if starts { // this begins the fill, which needs the RestoreMidsOp that may follow in the entry
 			defer b.observe(p, o, res)
@@ -199,7 +200,7 @@ func (b *Replica) Restore(group port.GroupID, snapshot, keys []byte) error {
 			b.partitionsChanged(p)
 		}
 	}
-	fill := b.starting.Load()
+	fill := b.isStarting()
 	for tp, l := range ledgers {
 		p := b.partition(group, tp, true)
 		for _, v := range p.mapped {

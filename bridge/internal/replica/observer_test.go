@@ -294,7 +294,7 @@ func TestTapLearnsOfSnapshots(t *testing.T) {
 	r.calls = nil
 	r.restore(snapshot)
 	r.want("a snapshot of another ledger", "orders: Jumped, 1 cached", "Changed")
-	r.replica.Fills().Fill(Context(t), r.replica.Lookup(Orders0))
+	r.replica.Fills().FillQueued(Context(t))
 	r.want("the fill", "Changed")
 	r.restore(ledger.EncodeSnapshot(nil, nil))
 	r.want("a snapshot without the partition", "orders: Jumped, 0 cached", "Changed")

@@ -39,7 +39,7 @@ func (b *Replica) HasCaughtUp(tp port.TopicPartition) bool {
 }
 
 // Ready waits until this node knows whether Kafka has the topic, and then until the cluster reads
-// each of its partitions and this node has applied their Raft logs and filled their caches. A
+// each of its partitions and this node has applied their Raft logs and admits readers to their caches. A
 // subscription must wait for that: reading may start at the latest record, and records from before
 // would then be missing from a subscription that must be complete.
 func (b *Replica) Ready(ctx context.Context, topic string) error {
@@ -85,7 +85,7 @@ func (b *Replica) Unbegun() (unbegun, all int) {
 	return unbegun, all
 }
 
-// Filled returns how many partitions still wait for their cache to be filled.
+// Filled returns how many partitions make their readers wait for the fill of their cache.
 func (b *Replica) Filled() (waiting int) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()

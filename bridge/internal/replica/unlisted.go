@@ -29,18 +29,43 @@ func (b *Replica) tallyOf(topic string) *sharedTally {
 }
 
 // count counts the omissions among records that go into the cache. A cache may be filled twice, so it goes
-// by their positions, which also grow when Kafka's offsets start again. The caller holds mu.
-func (p *Partition) count(records []port.Record, positions []port.Position, to Rekeyed) {
+// by their positions, which also grow when Kafka's offsets start again. The caller holds mu, unless the records are
+// staged: then countStaged counts them later.
+func (p *Partition) count(records []port.Record, positions []port.Position, to Rekeyed, staged *stagedRange) {
 	p.tally.mu.Lock()
 	defer p.tally.mu.Unlock()
 	if len(to.Records) > 0 && len(to.Omitted) < to.Used {
 		p.tally.AnyMapped = true
 	}
 	for _, o := range to.Omitted {
-		if i, _ := Search(records, o.Offset); positions[i].After(p.counted) {
+		i, _ := Search(records, o.Offset)
+		if staged != nil {
+			staged.omitted = append(staged.omitted, stagedOmission{o, positions[i]})
+		} else if positions[i].After(p.counted) {
 			p.counted = positions[i]
 			p.tally.Add(p.TP.Partition, p.Scale.Kafka(o.Offset), o.Fault)
 		}
+	}
+}
+
+type stagedOmission struct {
+	Omission
+	at port.Position
+}
+
+// countStaged counts the omissions among the older records of a fill, except those up to a position, which were counted
+// before that fill. The caller holds mu.
+func (p *Partition) countStaged(omitted []stagedOmission, counted port.Position) {
+	for _, o := range omitted {
+		if !o.at.After(counted) {
+			continue
+		}
+		if o.at.After(p.counted) {
+			p.counted = o.at
+		}
+		p.tally.mu.Lock()
+		p.tally.Add(p.TP.Partition, p.Scale.Kafka(o.Offset), o.Fault)
+		p.tally.mu.Unlock()
 	}
 }
 
@@ -65,14 +90,14 @@ func (d Decoding) CannotCut(value []byte) bool {
 func cannotCut(value []byte) bool { return value != nil && fields.Object(value) == nil }
 
 // countUncut is count for a partition whose records keep their keys.
-func (p *Partition) countUncut(records []port.Record, positions []port.Position) {
+func (p *Partition) countUncut(records []port.Record, positions []port.Position, staged *stagedRange) {
 	to := Rekeyed{Records: records, Used: len(records)}
 	for _, r := range records {
 		if p.decoder.CannotCut(r.Value) {
 			to.Omitted = append(to.Omitted, Omission{r.Offset, mapping.FaultProjection})
 		}
 	}
-	p.count(records, positions, to)
+	p.count(records, positions, to, staged)
 }
 
 // Unlisted returns the counts of each topic and mapping that exists.
