@@ -376,6 +376,13 @@ func TestUsage(t *testing.T) {
 	}
 }
 
+func TestStatusSaysHowFarTheCacheReaches(t *testing.T) {
+	c := bridge.CacheStatus{Bytes: 3 << 20, Budget: 1 << 30, ReachSeconds: new(int64(3700)), Filling: 2}
+	if got, want := describeCache(c), "3.0 MiB of 1.0 GiB, reaches back 1h1m40s, filling"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestStatus(t *testing.T) {
 	node := func(id bridge.NodeID, applied uint64, lag int64) bridge.NodeStatus {
 		return bridge.NodeStatus{Node: id, Ready: true, Client: "h:8080", Connections: 3, Subscriptions: 4, UptimeSeconds: 61,

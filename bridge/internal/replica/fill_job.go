@@ -61,7 +61,7 @@ const (
 	// frameOverhead is about the size of the JSON around a value, and of the cache's entry.
 	frameOverhead = 160
 	// A paced step pauses pauseFactor times as long as it has worked, and at most maxFillPause at a time.
-	pauseFactor  = 3
+	pauseFactor  = 2
 	maxFillPause = time.Second
 	// fillAsk is the time limit for requests for offsets, so that an unreachable Kafka delays a start only a little.
 	fillAsk = 5 * time.Second
