@@ -64,7 +64,7 @@ func Newest(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, logs
 	return NewestWithin(cpu, s, f, n, parts)
 }
 
-// NewestWithin is Newest for parts whose Log and Bounds are set. It ignores the records from Bounds.End on.
+// NewestWithin is Newest for parts whose Log and Bounds are set. It ignores the records outside those bounds.
 func NewestWithin(cpu *sched.Permit, s *subject.Subject, f *filter.Filter, n int, parts []Part) []Part {
 	cached := 0
 	for i := range parts {
@@ -141,6 +141,8 @@ func (t *tail) load(before cache.Index) bool {
 	default:
 		t.items = l.OlderKey(before, t.subject.Key, n)
 	}
+	// A fill may have prepended older records since the part's bounds were read.
+	t.items = slices.DeleteFunc(t.items, func(it cache.Item) bool { return it.Index < t.part.Bounds.Start })
 	t.ended = len(t.items) < n
 	return len(t.items) > 0
 }

@@ -37,6 +37,19 @@ func logsOf(store *cache.Store, partitions, records int, frame []byte) []*cache.
 	return logs
 }
 
+// A client is told that its history begins after Bounds.Base, so the history must not get the records that a fill
+// prepends after that look.
+func TestHistoryStaysWithinItsBounds(t *testing.T) {
+	log := logsOf(cache.NewStore(cache.Config{}), 1, 100, []byte("x"))[0]
+	bounds := log.Bounds()
+	bounds.Start = 90
+	key := &subject.Subject{Topic: "t", Kind: subject.OneKey, Key: []byte("k1")}
+	parts := NewestWithin(nil, key, nil, 8, []Part{{Log: log, Bounds: bounds}})
+	if !parts[0].Found || parts[0].From != 91 {
+		t.Errorf("the history begins at %d, want 91", parts[0].From)
+	}
+}
+
 // Newest finds a history a few records at a time. It must be the same as if all records were
 // sorted.
 func TestHistoryAgainstSorting(t *testing.T) {
