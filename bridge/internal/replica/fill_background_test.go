@@ -94,7 +94,7 @@ func (r *restart) start(budget int64, opts ...Option) *Node {
 	return n
 }
 
-// finishFill lets a node fill in the background, and returns how far back its cache then reaches. It needs virtual time.
+// finishFill lets a node fill in the background, in virtual time, and returns how far back its cache then reaches.
 func finishFill(t *testing.T, n *Node) time.Duration {
 	t.Helper()
 	n.Started()
@@ -241,6 +241,20 @@ func TestBackdatedRecordsDoNotEndTheFill(t *testing.T) {
 		n.Store.Sweep()
 		if got := n.Shown(Orders0); len(got) != 0 {
 			t.Errorf("%d records have outlived the TTL", len(got))
+		}
+	})
+}
+
+// The records after one that Kafka can no longer deliver stay in the cache. A replay reports the gap.
+func TestFillEndsAtAnUnreadableRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRestart(t, 20)
+		r.write(0, 600, 10*time.Minute, 0, compressible)
+		n := r.start(2 << 20)
+		r.kafka.Damage(Orders0, 299, true)
+		reach := finishFill(t, n)
+		if got := r.wantNewest(n, 0, 300); got != 300 || reach > 6*time.Minute {
+			t.Errorf("the cache has %d records, and reaches back %v", got, reach)
 		}
 	})
 }

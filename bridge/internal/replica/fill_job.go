@@ -173,7 +173,8 @@ func (j *fillJob) complete() {
 	}
 }
 
-// next returns how many offsets have about so many bytes, and how much Kafka should send at a time, or 0 if that is unknown.
+// next returns how many offsets have about so many bytes. fetchBytes is how much Kafka should send at a time, or 0 if
+// that is unknown.
 func (s stepSize) next(bytes int64) (offsets port.Offset, fetchBytes int) {
 	if s.offsets == 0 {
 		return firstStepOffsets, 0
