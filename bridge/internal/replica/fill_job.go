@@ -63,6 +63,8 @@ const (
 	// A paced step pauses pauseFactor times as long as it has worked, and at most maxFillPause at a time.
 	pauseFactor  = 2
 	maxFillPause = time.Second
+	// pacedFetchBytes limits the work between two pauses, and so how long a live record can wait for that core.
+	pacedFetchBytes = 256 << 10
 	// fillAsk is the time limit for requests for offsets, so that an unreachable Kafka delays a start only a little.
 	fillAsk = 5 * time.Second
 	// fillStall is how long a step or a copy may get no records. A slow one is not ended, as its work would be lost.
@@ -203,6 +205,9 @@ func (j *fillJob) prependRange(ctx context.Context, b *Replica, how fillStep) er
 	from := max(j.from, j.to-p.Scale.Edge(offsets))
 	wanted := p.ReplayRange(from, j.to)
 	wanted.Bytes, wanted.Impatient = fetchBytes, true
+	if how.isPaced {
+		wanted.Bytes = min(cmp.Or(fetchBytes, pacedFetchBytes), pacedFetchBytes)
+	}
 	var base port.Position
 	if err := j.view(func(l *ledger.Ledger) { base = l.Before(from) }); err != nil {
 		return err
