@@ -88,7 +88,8 @@ var reads = map[string]func(l *Log) []byte{
 	"Record":     func(l *Log) []byte { it, _ := l.Record(3); return it.Frame },
 }
 
-// A read makes only the frames that it returns, without a lock, and leaves the log as it is. The next reader shares them.
+// A read makes only the frames that it returns, without a lock, and leaves the log as it is. Only the first two
+// readers make them.
 func TestAReadMakesOnlyItsOwnFrames(t *testing.T) {
 	for name, read := range reads {
 		for _, isPacked := range []bool{false, true} {
@@ -109,8 +110,8 @@ func TestAReadMakesOnlyItsOwnFrames(t *testing.T) {
 				}
 			}
 			before := l.store.Stats()
-			for range 2 {
-				if frame := read(l.Log); string(frame) != fmt.Sprintf("%100d", 4) || l.later != 1 || l.store.Stats() != before {
+			for _, want := range []int{1, 2, 2} {
+				if frame := read(l.Log); string(frame) != fmt.Sprintf("%100d", 4) || l.later != want || l.store.Stats() != before {
 					t.Errorf("%s, packed %v: %q, after making %d frames; %+v was %+v", name, isPacked, frame, l.later, l.store.Stats(), before)
 				}
 			}
@@ -140,7 +141,8 @@ func TestRecentFramesAreBounded(t *testing.T) {
 	l.put(3000)
 	for i := range Index(3000) {
 		l.Record(i)
-		if held := len(l.store.recent.frames) * 100; held > 1<<20/recentPerBudget {
+		l.Record(i)
+		if held := len(l.store.recent.frames) * 100; held == 0 || held > 1<<20/recentPerBudget {
 			t.Fatalf("%d bytes of frames are held", held)
 		}
 	}

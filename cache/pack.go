@@ -106,7 +106,16 @@ func (l *Log) replaceArena(s *segment, arena []byte, pages *pageTable) {
 	}
 	packed := *s
 	packed.phase, packed.arena, packed.pages = segmentPacked, arena, pages
+	packed.keys, packed.entries = trimmed(s.keys), trimmed(s.entries)
 	l.replace(s, packed)
+}
+
+// trimmed is a stricter clip. It is worth its copy, because a packed segment may stay for hours.
+func trimmed[T any](s []T) []T {
+	if cap(s)-len(s) <= cap(s)/64 {
+		return s
+	}
+	return slices.Clone(s)
 }
 
 // replace overwrites a segment of the log with another form of the same entries. The caller holds mu.

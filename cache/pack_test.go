@@ -149,6 +149,7 @@ func TestExpiredRecordsLeaveMemory(t *testing.T) {
 	l.packAll()
 	held["the pages"] = weak.Make(&l.segs[0].arena[0])
 	held["the keys"] = weak.Make(&l.segs[0].keys[0])
+	reads["ReadKey"](l.Log) // The second reader's frame is shared.
 	held["a frame"] = weak.Make(&reads["ReadKey"](l.Log)[0])
 	held["a run"] = weak.Make(&l.ReadAll(0, 1<<20).Bytes[0])
 	l.clock.advance(DefaultTTL - defaultPackAfter)

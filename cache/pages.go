@@ -14,8 +14,8 @@ import (
 // record decompresses only its page. No record spans two pages, and a large record is a page by itself. The entries
 // keep their offsets, which refer to the arena as it was before.
 
-// defaultPageBytes is the most that a page of several records has before it is compressed. Pages of twice that size
-// save an eighth of the memory, but a record then takes twice as long to read.
+// defaultPageBytes is the most that a page of several records has before it is compressed. Larger pages save memory,
+// but a single record takes longer to read: see BenchmarkPages.
 const defaultPageBytes = 4 << 10
 
 // pageTable locates the pages of one segment. It never changes.

@@ -1,14 +1,21 @@
 package cache
 
-import "sync"
+import (
+	"hash/maphash"
+	"sync"
+	"sync/atomic"
+)
 
-// recentFrames has the frames that reads have made within the last second. So the readers of a popular room or of a
+// recentFrames has frames that reads have made within the last second. So the readers of a popular room or of a
 // whole topic share that work, and a reader that has taken only a part of its read does not repeat it.
 //
 // It forgets everything when it is full, which needs no order of use. It also does so at each Sweep, so that no copy
 // of a record outlives the record.
 type recentFrames struct {
 	limit int // The limit in bytes is set once. It is not part of the budget, so that a read evicts nothing.
+	seed  maphash.Seed
+	// missed has the hashes of single frames that were made lately. Each has one slot, which a later hash overwrites.
+	missed [1 << 14]atomic.Uint32
 
 	mu     sync.RWMutex
 	bytes  int
@@ -42,6 +49,13 @@ func (r *recentFrames) run(key recentKey) (Chunk, bool) {
 	defer r.mu.RUnlock()
 	run, ok := r.runs[key]
 	return run, ok
+}
+
+// isPopular notes that a frame was made, and reports whether it was made a short time ago too. Most old records have
+// only one reader, and keeping all their frames would add a fifth to the cost of reading them.
+func (r *recentFrames) isPopular(key recentKey) bool {
+	hash := maphash.Comparable(r.seed, key)
+	return r.missed[hash%uint64(len(r.missed))].Swap(uint32(hash>>32)) == uint32(hash>>32)
 }
 
 func (r *recentFrames) addFrame(key recentKey, frame []byte) {

@@ -17,8 +17,8 @@ import (
 
 const (
 	defaultPercent = 100 // This is Go's default for GOGC, and the highest that the pacer sets.
-	// extraSlack keeps collections rare while there is little outside the cache.
-	extraSlack = 32 << 20
+	// The pacer does not lower the slack below minSlack, because that would save little and make collections frequent.
+	minSlack = 64 << 20
 )
 
 // Start adjusts GOGC after each collection, unless the operator has set that variable. cached returns the bytes of the
@@ -76,6 +76,6 @@ func liveBytes() (sum int64) {
 // percent returns GOGC for a live size, of which some bytes are cached records.
 func percent(live, cached int64) int {
 	cached = min(cached, live) // The cache may have grown since the collection began.
-	slack := live - cached + cached/10 + extraSlack
+	slack := max(live-cached+cached/10, minSlack)
 	return int(min(defaultPercent, 100*slack/max(1, live)))
 }

@@ -16,7 +16,7 @@ func TestTheSlackIsThatOfTheHeapOutsideTheCache(t *testing.T) {
 		want         int
 	}{
 		{0, 0, 100}, {50 * mib, 30 * mib, 100}, {2000 * mib, 0, 100},
-		{1000 * mib, 1000 * mib, 13}, {1000 * mib, 5000 * mib, 13}, {2000 * mib, 1000 * mib, 56}, {1 << 40, 1 << 40, 10},
+		{1000 * mib, 1000 * mib, 10}, {1000 * mib, 5000 * mib, 10}, {2000 * mib, 1000 * mib, 55}, {200 * mib, 190 * mib, 32},
 	} {
 		if got := percent(tc.live, tc.cached); got != tc.want {
 			t.Errorf("%d live bytes, of which %d are cached: GOGC is %d, want %d", tc.live, tc.cached, got, tc.want)
