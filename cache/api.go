@@ -57,7 +57,8 @@ type Batch struct {
 	Keep  func(dst []byte, i int) []byte
 	Frame func(dst, kept []byte, r Record, prev Position, hasPrev bool) []byte
 	// MaxUnframed is how many records without a ready frame one read may return, which limits its time.
-	// Set it if Frame is slow. 0: as many as suit a Frame that takes a microsecond.
+	// Set it if Frame is slow: old records then get their frames when they are packed. 0: as many as
+	// suit a Frame that takes a microsecond.
 	MaxUnframed int
 	// SameAsPrevious reports whether record i repeats the record before it under another key. A
 	// long record is then stored once for all its keys (shared.go). It is not called for i = 0.

@@ -77,7 +77,7 @@ func check(t interface {
 		if len(s.entries) == 0 {
 			t.Fatalf("segment %d is empty", n)
 		}
-		if s.phase == segmentOpen && n < len(l.segs)-1 || s.pages != nil && s.phase != segmentPacked {
+		if s.phase == segmentOpen && n < len(l.segs)-1 || s.pages != nil && s.phase < segmentCompressed {
 			t.Fatalf("segment %d of %d is in phase %d, with the pages %v", n, len(l.segs), s.phase, s.pages)
 		}
 		if n > 0 && l.segs[n-1].end() != s.base {

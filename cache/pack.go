@@ -24,45 +24,63 @@ const (
 	minClosedPages = 16
 )
 
+// A packer packs segments, and reuses its buffers between them.
+type packer struct {
+	// pause is called after each step. If it returns false, the packer gives up. It is nil for Log.Pack.
+	pause       func() bool
+	unpaused    int // The packer has done the work of so many bytes since its last pause.
+	hasGivenUp  bool
+	arena, page []byte
+}
+
+func (p *packer) isInBackground() bool { return p.pause != nil }
+
+// worked counts the work of compressing some bytes, pauses if that is due, and reports whether the packer may go on.
+func (p *packer) worked(bytes int) bool {
+	p.unpaused += bytes
+	if p.isInBackground() && p.unpaused >= packStep && !p.hasGivenUp {
+		p.unpaused, p.hasGivenUp = 0, !p.pause()
+	}
+	return !p.hasGivenUp
+}
+
 // Pack packs the old segments of all logs, at a pace that leaves the CPU to live records. It returns when it has
 // visited each log, or when ctx ends. One goroutine calls it about once a second. That must not be the one that calls
 // Sweep, because a large backlog takes many seconds.
 func (s *Store) Pack(ctx context.Context) {
-	unpaused := 0
-	p := packer{pageBytes: s.pageBytes, afterPage: func(bytes int) bool {
-		if unpaused += bytes; unpaused < packStep {
-			return true
-		}
-		unpaused = 0
-		return mono.Sleep(ctx, packPause) == nil
-	}}
+	p := packer{pause: func() bool { return mono.Sleep(ctx, packPause) == nil }}
 	for _, l := range s.all() {
-		if !l.pack(&p) {
-			return
-		}
+		p.pack(l)
 	}
 }
 
 // Pack packs the log's old segments at once, which takes about 3 ms for each MB. Whoever appends old records in bulk
 // calls it after each batch, or they could exceed the budget before Store.Pack reaches them. Any goroutine may call it.
-func (l *Log) Pack() {
-	l.pack(&packer{pageBytes: l.store.pageBytes, afterPage: func(int) bool { return true }})
-}
+func (l *Log) Pack() { new(packer).pack(l) }
 
-// pack returns false if the packer has given up.
-func (l *Log) pack(p *packer) bool {
+func (p *packer) pack(l *Log) {
 	before := l.store.millis(l.store.cfg.Now()) - l.store.packAfter
 	l.closeLast(before)
-	for from := Index(0); ; {
-		s, was := l.nextToPack(from, before)
+	for from := Index(0); !p.hasGivenUp; {
+		s, was, needsFrames := p.next(l, from, before)
 		if s == nil {
-			return true
+			return
 		}
-		arena, pages, ok := p.compress(&was)
-		if !ok {
-			return false
+		packed := was
+		if needsFrames && p.isInBackground() {
+			if framed := p.withFrames(l, s, &was); framed != nil {
+				packed = *framed
+			}
 		}
-		l.replaceArena(s, arena, pages)
+		packed.phase = segmentPacked
+		if needsFrames && !p.isInBackground() {
+			packed.phase = segmentCompressed
+		}
+		p.compress(&packed, l.store.pageBytes)
+		if !p.hasGivenUp {
+			l.install(s, was.phase, &packed)
+			l.store.evictFor(nil, 0) // Frames may take more than their content, even when they are compressed.
+		}
 		from = was.end()
 	}
 }
@@ -84,30 +102,37 @@ func (l *Log) closeLast(before int64) {
 	l.replace(s, closed)
 }
 
-// nextToPack returns the first segment from an index on that is due, and a copy of it for use without the lock.
-func (l *Log) nextToPack(from Index, before int64) (*segment, segment) {
+// next returns the first segment from an index on that is due, and a copy of it for use without the lock.
+func (p *packer) next(l *Log, from Index, before int64) (_ *segment, was segment, needsFrames bool) {
 	l.rw.RLock()
 	defer l.rw.RUnlock()
 	first := sort.Search(len(l.segs), func(n int) bool { return l.segs[n].base >= from })
 	for _, s := range l.segs[first:] {
-		if s.phase == segmentClosed && s.newest <= before {
-			return s, *s
+		if s.phase == segmentClosed && s.newest <= before || s.phase == segmentCompressed && p.isInBackground() {
+			return s, *s, l.needsFrames(s)
 		}
 	}
-	return nil, segment{}
+	return nil, segment{}, false
 }
 
-// replaceArena gives a segment its packed arena, unless it has left the log or another packer was faster.
-func (l *Log) replaceArena(s *segment, arena []byte, pages *pageTable) {
+// install gives a segment the phase and the arena of its packed copy, unless it has left the log or another packer
+// was faster. The rest of the copy is not used, because the links of the entries may have changed meanwhile.
+func (l *Log) install(s *segment, was segmentPhase, packed *segment) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !slices.Contains(l.segs, s) || s.phase != segmentClosed {
+	if !slices.Contains(l.segs, s) || s.phase != was {
 		return
 	}
-	packed := *s
-	packed.phase, packed.arena, packed.pages = segmentPacked, arena, pages
-	packed.keys, packed.entries = trimmed(s.keys), trimmed(s.entries)
-	l.replace(s, packed)
+	next := *s
+	next.phase, next.unframed, next.arena, next.pages = packed.phase, packed.unframed, packed.arena, packed.pages
+	next.keys, next.entries = trimmed(s.keys), trimmed(s.entries)
+	if s.unframed && !packed.unframed {
+		next.entries = slices.Clone(s.entries)
+		for k := range next.entries {
+			next.entries[k].end = packed.entries[k].end
+		}
+	}
+	l.replace(s, next)
 }
 
 // trimmed is a stricter clip. It is worth its copy, because a packed segment may stay for hours.

@@ -3,8 +3,10 @@ package cache
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,6 +53,54 @@ func TestOldRecordsArePackedAsTheyAreAppended(t *testing.T) {
 	}
 	if st := s.Stats(); st.Records != records {
 		t.Fatalf("%+v", st)
+	}
+}
+
+// Slow frames are made once, in the background, so that no reader of packed records waits for them.
+func TestSlowFramesAreMadeWhenTheyArePacked(t *testing.T) {
+	const records = 700
+	synctest.Test(t, func(t *testing.T) {
+		l := newCountedLog(Config{})
+		l.maxUnframed = 10
+		l.put(records)
+		l.packAll()
+		if l.later != 0 || compressedSegments(l.Log) != 1 {
+			t.Fatalf("Log.Pack has made %d frames, and compressed %d segments", l.later, compressedSegments(l.Log))
+		}
+		var packing sync.WaitGroup
+		packing.Go(func() { l.store.Pack(t.Context()) })
+		synctest.Wait()
+		if l.later != l.maxUnframed {
+			t.Errorf("%d frames were made before the first pause", l.later)
+		}
+		packing.Wait()
+		l.store.Pack(t.Context())
+		frame := reads["ReadKey"](l.Log)
+		if string(frame) != fmt.Sprintf("%100d", 4) || l.later != records || compressedSegments(l.Log) != 1 {
+			t.Errorf("%q, after making %d frames", frame, l.later)
+		}
+		check(t, l.Log)
+	})
+}
+
+// A schema can make a value far longer. The packer must not hold all such frames of a segment, nor try again and again.
+func TestHugeFramesAreNotPacked(t *testing.T) {
+	s, l := oneLog(Config{SegmentBytes: 1000})
+	made := 0
+	for n := range 30 {
+		l.Append(Batch{
+			Records: []Record{{Pos: at(1, n+1)}}, Arrived: time.Now().Add(-2 * defaultPackAfter), MaxUnframed: 10,
+			Keep: func(dst []byte, _ int) []byte { return append(dst, make([]byte, 50)...) },
+			Frame: func(dst, _ []byte, _ Record, _ Position, _ bool) []byte {
+				made++
+				return append(dst, make([]byte, 9000)...)
+			},
+		})
+	}
+	s.Pack(t.Context())
+	s.Pack(t.Context())
+	if made != 2 || !l.segs[0].unframed || l.segs[0].pages == nil {
+		t.Errorf("%d frames were made, and the segment has the pages %v", made, l.segs[0].pages)
 	}
 }
 

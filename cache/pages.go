@@ -39,42 +39,41 @@ func (t *pageTable) bytes() int64 {
 // isWorthUnpacking reports whether compression has saved enough to pay for the work of each reader.
 func isWorthUnpacking(plain, packed int) bool { return packed < plain-plain/16 }
 
-// A packer compresses segments, and reuses its buffers between them.
-type packer struct {
-	pageBytes   int
-	arena, page []byte
-	// afterPage is called with the size of each page. If it returns false, the packer gives up.
-	afterPage func(bytes int) bool
-}
-
-// compress returns the arena of a segment in pages, or its own arena and no table if that saves too little. It reads
-// only what never changes, so it needs no lock if s is the caller's copy. ok is false if the packer has given up.
-func (p *packer) compress(s *segment) (arena []byte, table *pageTable, ok bool) {
+// compress replaces the arena of a segment by pages, unless it has them or they would save too little. It reads only
+// what never changes, so it needs no lock if s is the caller's copy. It leaves s as it is if the packer gives up.
+func (p *packer) compress(s *segment, pageBytes int) {
+	if s.pages != nil {
+		return
+	}
 	var ends []pageEnd
 	var from uint32
 	p.arena = p.arena[:0]
 	for k := range s.entries {
 		end := s.entries[k].end
-		if end == from || k+1 < len(s.entries) && int(s.entries[k+1].end-from) <= p.pageBytes {
+		if end == from || k+1 < len(s.entries) && int(s.entries[k+1].end-from) <= pageBytes {
 			continue
 		}
-		page := s.arena[from:end]
-		p.page = slices.Grow(p.page[:0], max(0, minlz.MaxEncodedLen(len(page))))
-		if small := minlz.TryEncode(p.page, page, minlz.LevelFastest); small != nil && isWorthUnpacking(len(page), len(small)) {
-			page = small
-		}
-		p.arena = append(p.arena, page...)
+		p.arena = append(p.arena, p.compressPage(s.arena[from:end])...)
 		ends = append(ends, pageEnd{plain: end, packed: uint32(len(p.arena))})
-		if !p.afterPage(int(end - from)) {
-			return nil, nil, false
+		if !p.worked(int(end - from)) {
+			return
 		}
 		from = end
 	}
-	table = &pageTable{id: lastTableID.Add(1), ends: clip(ends)}
-	if !isWorthUnpacking(len(s.arena), len(p.arena)+int(table.bytes())) {
-		return s.arena, nil, true
+	table := &pageTable{id: lastTableID.Add(1), ends: clip(ends)}
+	if isWorthUnpacking(len(s.arena), len(p.arena)+int(table.bytes())) {
+		s.arena, s.pages = slices.Clone(p.arena), table
 	}
-	return slices.Clone(p.arena), table, true
+}
+
+// compressPage returns a page as it is stored. The result is valid until the next call.
+func (p *packer) compressPage(plain []byte) []byte {
+	p.page = slices.Grow(p.page[:0], max(0, minlz.MaxEncodedLen(len(plain))))
+	packed := minlz.TryEncode(p.page, plain, minlz.LevelFastest)
+	if packed == nil || !isWorthUnpacking(len(plain), len(packed)) {
+		return plain
+	}
+	return packed
 }
 
 // A span says where the bytes of one record are. It stays valid without the log's lock.

@@ -33,6 +33,7 @@ func TestReadersAndAppendersTogether(t *testing.T) {
 				}
 				batch.Encode = func(dst []byte, i int, _ Position, _ bool) []byte { return frame(dst, first+i) }
 				if p > 0 {
+					batch.MaxUnframed = 20 * int(p-1) // The packer makes the frames of the last log.
 					batch.Keep = func(dst []byte, i int) []byte { return frame(dst, first+i) }
 					batch.Frame = func(dst, kept []byte, _ Record, _ Position, _ bool) []byte { return append(dst, kept...) }
 				}

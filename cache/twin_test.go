@@ -356,7 +356,11 @@ func checkTwin(t *rapid.T) {
 		},
 		"pack": func(t *rapid.T) {
 			clk.advance(time.Duration(rapid.IntRange(0, 500).Draw(t, "ms")) * time.Millisecond)
-			s.Pack(t.Context())
+			if rapid.Bool().Draw(t, "at once") {
+				l.Pack()
+			} else {
+				(&packer{pause: func() bool { return true }}).pack(l)
+			}
 		},
 		"copy": func(t *rapid.T) {
 			w.sameCopy(t, l, drawFrom(), w.before(drawFrom()))
