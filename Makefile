@@ -71,7 +71,7 @@ e2e: ## the tests with whole nodes that need nothing but Go, and those of the ma
 	$(ALONE) GO='$(GO)' testdata/gotest.sh e2e "$(E2E)" -count 1 -skip '$(BENCHTESTS)' -timeout 20m -p $(PACKAGES) -parallel $(PARALLEL)
 
 # These take long, and test the scenarios of the benchmarks. `e2e` keeps a bench of a running cluster, and one that starts its own nodes.
-BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|Lists|ListsBesideWrites|AFleet|Crowds|MixedCrowds|ReplaysAndSlowLists|PhonesThatWake|Filters|Compression)|WithTLSAndTokens)$$
+BENCHTESTS = ^TestBench(Of(ThisMachine|TheState|Lists|ListsBesideWrites|AFleet|Crowds|MixedCrowds|ReplaysAndSlowLists|PhonesThatWake|ANight|Filters|Compression)|WithTLSAndTokens)$$
 .PHONY: benchtests
 benchtests: ## the long tests of the benchmarks
 	$(ALONE) GO='$(GO)' testdata/gotest.sh benchtests ./lab/bench -count 1 -run '$(BENCHTESTS)' -timeout 20m -parallel $(PARALLEL)
@@ -255,6 +255,8 @@ SCENARIO_GROUP = $(firstword $(subst -, ,$(SCENARIO)))
 # A backlog on a slow link needs this long to show.
 DEFAULTS_mobile = $(call UNLESS_GIVEN,-warmup,15s) $(if $(DURATION),,-duration 30s)
 DEFAULTS_wake = $(call UNLESS_GIVEN,-cluster-size,1) $(call UNLESS_GIVEN,-records,2000000)
+# Records are packed when they are a minute old.
+DEFAULTS_night = $(DEFAULTS_wake) $(call UNLESS_GIVEN,-warmup,65s) $(call UNLESS_GIVEN,-cache-bytes,1073741824)
 UNLESS_GIVEN = $(if $(filter $1,$(BENCHFLAGS)),,$1 $2)
 
 # Where Docker runs, the kernel tracks connections, and only 262,144 of them. It does not in a new network namespace.

@@ -75,7 +75,7 @@ func runBench(ctx context.Context, args []string, e env) error {
 	serverCPUs := f.String("server-cpus", "", "`cores` of the server under test, such as 0 or 0,1; default: the first")
 	loadCPUs := f.String("load-cpus", "", "`cores` for everything else; default: the others")
 	f.Int64Var(&o.CacheBytes, "cache-bytes", 256<<20, "cache of a local node")
-	f.Int64Var(&o.NodeMemory, "node-memory", 1<<30, "`bytes` of memory of a node in the scenario state-memory, which needs root")
+	f.Int64Var(&o.NodeMemory, "node-memory", 1<<30, "`bytes` of memory of a node in the scenarios state-memory and night-limit, which need root")
 	f.Func("env", "`NAME=value` for the local nodes; may be repeated", func(s string) error {
 		if !strings.Contains(s, "=") {
 			return errors.New("want NAME=value")
@@ -83,9 +83,9 @@ func runBench(ctx context.Context, args []string, e env) error {
 		o.NodeEnv = append(o.NodeEnv, s)
 		return nil
 	})
-	f.IntVar(&o.Records, "records", 1_000_000, "`records` in the scenarios ingest and wake, and keys in state")
+	f.IntVar(&o.Records, "records", 1_000_000, "`records` in the scenarios ingest, night and wake, and keys in state")
 	f.IntVar(&o.OrderSize, "order-size", 1000, "`bytes` of a value in the scenario state")
-	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, replicated, clients, crowds, mobile, idle, state and wake-dense")
+	f.StringVar(&o.Old, "old", "", "`path` of an older build of tidewire, to measure beside this one in the scenarios fanout, keys, peer, replicated, clients, crowds, mobile, idle, night, state and wake-dense")
 	f.StringVar(&o.Previous, "previous", "", "`path` of a second older build, to measure beside this one in the scenarios mobile, crowds, state, lists and wake")
 	f.StringVar(&o.Profiles, "profiles", "", "`directory` for CPU and heap profiles of the node under test, with -local; they slow it down by a few percent")
 	bin := f.String("bin", "bin", "`directory` with tidewire and benchkafka, for -local")

@@ -21,6 +21,7 @@ type producer struct {
 	size    int
 	form    *written // how values are encoded; nil: JSON
 	quotes  bool     // values look like quotes of prices
+	orders  bool     // The values are those of the scenarios night-….
 	placed  bool     // values have fields for filters
 	field   string   // one more field for JSON values, as "name":value; empty: none
 	changes *changes // makes keys and values; nil: the fields above do
@@ -61,6 +62,8 @@ func (p *producer) produce(key int, count uint64) {
 	switch {
 	case p.form != nil:
 		value = p.form.value(now, count, p.size)
+	case p.orders:
+		value = nightOrders.value(now, count, customerID(key))
 	case p.placed:
 		value = appendPlaced(make([]byte, 0, p.size), now, count, p.size)
 	default:

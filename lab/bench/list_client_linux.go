@@ -22,6 +22,7 @@ var errNodeSays = errors.New("the node says")
 type listClient struct {
 	addr   string
 	path   string // This is the path of its WebSockets.
+	offer  string // It offers these WebSocket extensions, if any. It does not decompress frames.
 	conn   net.Conn
 	in     *bufio.Reader
 	buffer []byte
@@ -106,7 +107,12 @@ func (c *listClient) subscribe(subject string) (rows int, _ error) {
 func (c *listClient) follow(op []byte, take func(frame []byte) (isDone bool, err error)) error {
 	defer c.close()
 	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: " + handshakeKey + "\r\n"
-	_, err := c.request(c.path, upgrade, http.StatusSwitchingProtocols)
+	var frames rig.Frames
+	headers := upgrade
+	if c.offer != "" {
+		headers, frames.Extensions = upgrade+"Sec-WebSocket-Extensions: "+c.offer+"\r\n", rig.Compressed
+	}
+	_, err := c.request(c.path, headers, http.StatusSwitchingProtocols)
 	if err == nil {
 		err = c.send(rig.OpText, op)
 	}
@@ -123,7 +129,6 @@ func (c *listClient) follow(op []byte, take func(frame []byte) (isDone bool, err
 		}
 		return err
 	}
-	var frames rig.Frames
 	for err == nil && !isDone {
 		var n int
 		if n, err = c.in.Read(c.buffer); err == nil {

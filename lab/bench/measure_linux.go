@@ -39,6 +39,8 @@ func (b *bench) measure(ctx context.Context, s *Scenario, server string) (_ map[
 		return b.listsBesideWrites(ctx, s, server)
 	case kindWake:
 		return b.wake(ctx, s, server)
+	case kindNight:
+		return b.night(ctx, s)
 	case kindMembers:
 		return b.members(ctx, s)
 	case kindPeer:

@@ -46,9 +46,9 @@ type Options struct {
 	ServerCPUs  []int    // cores of the server under test; nil: the first available one
 	LoadCPUs    []int    // cores of the rest; nil: the others, or the same if there is one
 	CacheBytes  int64    // cache of each node; zero: 256 MiB
-	NodeMemory  int64    // memory of each node in the scenario state-memory; zero: 1 GiB
+	NodeMemory  int64    // memory of each node in the scenarios state-memory and night-limit; zero: 1 GiB
 	NodeEnv     []string // more variables for the nodes, as NAME=value
-	Records     int      // number of records in the scenarios ingest, state and wake; zero: 1,000,000
+	Records     int      // number of records in the scenarios ingest, night, state and wake; zero: 1,000,000
 	OrderSize   int      // size of a value in the scenario state; zero: 1,000
 	Tidewire    string   // path of the program
 	Old         string   // path of an older build; empty: do not measure one

@@ -35,7 +35,7 @@ func (b *bench) newContender(ctx context.Context, s *Scenario, server string, w 
 	c := &contender{old: server == ServerOld, tidewire: &tidewire{feed: feed{keys: b.keysOf(s)}, topic: topic, prod: prod, own: prod.cl}}
 	c.nameKeys(nil)
 	c.token, c.offer = w.tokens(topic), w.offer
-	prod.quotes, prod.namesChannel = s.quotes, server == ServerCentrifugo
+	prod.quotes, prod.orders, prod.namesChannel = s.quotes, s.hasOrders, server == ServerCentrifugo
 	if s.table {
 		prod.changes = newChanges(c.keys)
 	}

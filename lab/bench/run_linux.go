@@ -22,6 +22,7 @@ type bench struct {
 	kafka   *process
 	prof    profiler
 	topics  int   // number of topics so far, or of sets of keys if the topic is given
+	run     int   // This is the number of the current run, from 1.
 	files   int   // number of sockets that a process may open
 	shared  []int // cores of all processes while they share them; nil: they have separate ones
 	report  *Report
@@ -166,6 +167,7 @@ func (b *bench) one(ctx context.Context, s *Scenario, server string, run int) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("it took too long"))
 	defer cancel()
 	runtime.GC()
+	b.run = run
 	samples, err := b.measure(ctx, s, server)
 	if err != nil {
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
@@ -369,6 +371,9 @@ func (b *bench) settings() map[string]string {
 	}
 	if slices.ContainsFunc(b.o.selected(), func(s Scenario) bool { return s.kind == kindWake }) {
 		s["records of wake"] = fmt.Sprint(b.o.Records)
+	}
+	if slices.ContainsFunc(b.o.selected(), func(s Scenario) bool { return s.kind == kindNight }) {
+		s["records of night"] = fmt.Sprint(b.o.Records)
 	}
 	if len(b.o.NodeEnv) > 0 {
 		s["more variables of the nodes"] = strings.Join(b.o.NodeEnv, " ")

@@ -45,7 +45,10 @@ type Scenario struct {
 	fewerClients int  // not zero: a crowd of this size replays the day first, for comparison
 	slowLists    bool // the crowd reads a busy list slowly
 
-	wake wakeCase
+	wake  wakeCase
+	night nightCase
+
+	hasOrders bool // The values are those of the scenarios night-….
 
 	syncDelay time.Duration // is added to each sync of the nodes
 
@@ -95,6 +98,7 @@ const (
 	kindPresence
 	kindReplicated
 	kindWake   // these take minutes, so they run only on request
+	kindNight  // These take minutes, so they run only on request.
 	kindCrowd  // these take minutes, and some need proxies, so they run only on request
 	kindMobile // this needs its own network namespace, so it runs only alone
 	kindFleet  // these need the whole machine, so they run only on request
@@ -271,7 +275,7 @@ func Scenarios() []Scenario {
 			Targets: join([]Target{{Metric: "cpu_record_us", Of: ServerManyFilters, Over: ServerOneFilter, AtMost: true, Bound: 1.5}}, whole)},
 		{Name: "edges", About: "what a voter spends on edges that follow it, and on their start all at once: 100 keys, 1 subscriber to everything, 1,000 messages/s",
 			Clients: 1, Keys: 100, Rate: 1000, kind: kindEdges, LocalOnly: true, forms: []string{ServerTidewire, ServerFourEdges, ServerTwelveEdges}, Targets: whole},
-	}, wakeScenarios()...)
+	}, slices.Concat(wakeScenarios(), nightScenarios())...)
 }
 
 // stateTargets returns the targets of the scenario state, for each variant of Tidewire.
@@ -303,7 +307,7 @@ func (o *Options) selected() []Scenario {
 		if (s.kind == kindPresence || s.fills) && o.ClusterSize < 3 { // those that are left need a majority
 			continue
 		}
-		if (s.kind == kindFleet || s.kind == kindCrowd || s.kind == kindLists || s.kind == kindListsAndWrites || s.kind == kindWake) && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
+		if (s.kind == kindFleet || s.kind == kindCrowd || s.kind == kindLists || s.kind == kindListsAndWrites || s.kind == kindWake || s.group == "night") && o.Scenarios == "" || s.kind == kindMobile && o.Scenarios != s.Name {
 			continue
 		}
 		out = append(out, s)

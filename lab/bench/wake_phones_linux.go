@@ -25,6 +25,7 @@ type phones struct {
 	topic  *wakeTopic
 	setup  wakeSetup
 	addr   string
+	offer  string     // The phones offer these WebSocket extensions, if any.
 	vector [][3]int64 // It has the position before the first record of each partition.
 	woken  atomic.Int64
 
@@ -60,7 +61,7 @@ func (p *phones) exchange(ctx context.Context, path string, op []byte, handle fu
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	c := newListClient(p.addr)
-	c.conn, c.path = conn, path
+	c.conn, c.path, c.offer = conn, path, p.offer
 	c.in.Reset(conn)
 	err = c.follow(op, handle)
 	if err != nil {
@@ -73,17 +74,9 @@ func (p *phones) exchange(ctx context.Context, path string, op []byte, handle fu
 func (p *phones) prepare(ctx context.Context, addr string, rooms int, warmup time.Duration) error {
 	p.addr, p.rooms = addr, rooms
 	if p.vector == nil && !p.isAtCentrifugo {
-		err := p.subscribe(ctx, map[string]any{"subject": p.subject("*"), "since": "1d"}, func(frame []byte) (bool, error) {
-			if !bytes.HasPrefix(frame, []byte(`{"op":"subbed"`)) {
-				return false, nil
-			}
-			var subbed struct{ At [][3]int64 }
-			err := json.Unmarshal(frame, &subbed)
-			p.vector = subbed.At
-			return true, err
-		})
+		err := p.findStart(ctx)
 		if err == nil && p.setup.isCached && !p.setup.isUnread {
-			// A node encodes records for their first reader, who is usually a client that was connected when they came.
+			// Builds up to 0.12.0 encode whole segments for their first reader, who is usually a connected client.
 			err = p.readTopic(ctx, func() {})
 		}
 		if err != nil {
@@ -94,6 +87,19 @@ func (p *phones) prepare(ctx context.Context, addr string, rooms int, warmup tim
 	p.failed.Store(0)
 	p.firstFailure.Store(nil)
 	return err
+}
+
+// findStart asks the node where the topic begins.
+func (p *phones) findStart(ctx context.Context) error {
+	return p.subscribe(ctx, map[string]any{"subject": p.subject("*"), "since": "1d"}, func(frame []byte) (bool, error) {
+		if !bytes.HasPrefix(frame, []byte(`{"op":"subbed"`)) {
+			return false, nil
+		}
+		var subbed struct{ At [][3]int64 }
+		err := json.Unmarshal(frame, &subbed)
+		p.vector = subbed.At
+		return true, err
+	})
 }
 
 // next returns another of the names. The step from one to the next is a large prime, because neighbours share batches.

@@ -71,6 +71,12 @@ func TestServersOfScenarios(t *testing.T) {
 			}
 			continue
 		}
+		if s.kind == kindNight { // The older build is measured within the same run.
+			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire}) {
+				t.Errorf("%s: %v", s.Name, got)
+			}
+			continue
+		}
 		if s.kind == kindWake {
 			o := o
 			o.Previous = "x"
@@ -100,7 +106,7 @@ func TestServersOfScenarios(t *testing.T) {
 			}
 			continue
 		}
-		if strings.HasPrefix(s.Name, "peer-") {
+		if strings.HasPrefix(s.Name, "peer-") || s.Name == "night-live" {
 			if got := s.possible(&o); !slices.Equal(got, []string{ServerTidewire, ServerCentrifugo, ServerOld}) {
 				t.Errorf("%s: %v", s.Name, got)
 			}
