@@ -123,10 +123,13 @@ func (t *keyTail) loadCached() {
 	if !isCached {
 		return
 	}
-	upTo, wanted := t.from, t.share()
+	upTo, wanted, base := t.from, t.share(), t.log.Bounds().Base
 	items := t.log.OlderKey(index, s.op.Subject.Key, wanted)
-	// The cache has had all records after this position, whatever it has evicted since the line above.
-	if base := t.log.Bounds().Base; t.from.After(base) {
+	// The items are complete after the later base: a fill may have lowered it meanwhile, and an eviction raised it.
+	if now := t.log.Bounds().Base; now.After(base) {
+		base = now
+	}
+	if t.from.After(base) {
 		t.from = base
 	}
 	if len(items) == wanted || len(items) > 0 && !items[0].Pos.After(t.from) {
