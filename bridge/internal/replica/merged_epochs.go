@@ -14,9 +14,7 @@ func (p *Partition) evictMerged(before ledger.EpochList) {
 		return
 	}
 	forgotten, previous := epochs.NewestForgotten(before), epochs[len(epochs)-2]
-	p.show(func() {
-		if p.Log.Bounds().Base.Epoch <= forgotten {
-			p.Log.Reset(port.Position{Epoch: previous.Epoch, Seqno: port.Seqno(previous.End - previous.First)})
-		}
-	}, 0)
+	if p.Log.Bounds().Base.Epoch <= forgotten { // This also ends a fill, because the log then takes no older records.
+		p.Log.Reset(port.Position{Epoch: previous.Epoch, Seqno: port.Seqno(previous.End - previous.First)})
+	}
 }
