@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,6 +39,22 @@ func TestSegmentsArePackedAfterAMinute(t *testing.T) {
 	check(t, l.Log)
 }
 
+// An edge gets the same bytes from a packed segment as from a plain one, so releases need not agree on pages.
+func TestCopyOfPackedRecords(t *testing.T) {
+	l := newCountedLog(Config{})
+	l.put(700)
+	l.packAll()
+	records, _, _ := l.Copy(0, at(1, 700))
+	if len(records) != 700 || compressedSegments(l.Log) != 1 {
+		t.Fatalf("%d records were copied", len(records))
+	}
+	for n, r := range records {
+		if r.Framed || string(r.Content) != fmt.Sprintf("%100d", n+1) {
+			t.Fatalf("the copy of record %d is %+v", n, r)
+		}
+	}
+}
+
 // A restarted node loads old records, which take several times the budget unless it packs them as it goes.
 func TestOldRecordsArePackedAsTheyAreAppended(t *testing.T) {
 	const records = 2000
@@ -59,28 +74,28 @@ func TestOldRecordsArePackedAsTheyAreAppended(t *testing.T) {
 // Slow frames are made once, in the background, so that no reader of packed records waits for them.
 func TestSlowFramesAreMadeWhenTheyArePacked(t *testing.T) {
 	const records = 700
-	synctest.Test(t, func(t *testing.T) {
-		l := newCountedLog(Config{})
-		l.maxUnframed = 10
-		l.put(records)
-		l.packAll()
-		if l.later != 0 || compressedSegments(l.Log) != 1 {
-			t.Fatalf("Log.Pack has made %d frames, and compressed %d segments", l.later, compressedSegments(l.Log))
+	l := newCountedLog(Config{})
+	l.maxUnframed = 10
+	l.put(records)
+	l.packAll()
+	if l.later != 0 || compressedSegments(l.Log) != 1 {
+		t.Fatalf("Log.Pack has made %d frames, and compressed %d segments", l.later, compressedSegments(l.Log))
+	}
+	atPause := 0
+	p := packer{pause: func() bool {
+		if l.later > atPause+l.maxUnframed {
+			t.Errorf("%d frames were made without a pause", l.later-atPause)
 		}
-		var packing sync.WaitGroup
-		packing.Go(func() { l.store.Pack(t.Context()) })
-		synctest.Wait()
-		if l.later != l.maxUnframed {
-			t.Errorf("%d frames were made before the first pause", l.later)
-		}
-		packing.Wait()
-		l.store.Pack(t.Context())
-		frame := reads["ReadKey"](l.Log)
-		if string(frame) != fmt.Sprintf("%100d", 4) || l.later != records || compressedSegments(l.Log) != 1 {
-			t.Errorf("%q, after making %d frames", frame, l.later)
-		}
-		check(t, l.Log)
-	})
+		atPause = l.later
+		return true
+	}}
+	p.pack(l.Log)
+	l.store.Pack(t.Context())
+	frame := reads["ReadKey"](l.Log)
+	if string(frame) != fmt.Sprintf("%100d", 4) || atPause != records || l.later != records || compressedSegments(l.Log) != 1 {
+		t.Errorf("%q, after making %d frames", frame, l.later)
+	}
+	check(t, l.Log)
 }
 
 // A schema can make a value far longer. The packer must not hold all such frames of a segment, nor try again and again.

@@ -100,6 +100,7 @@ func (f *flusher) compress(p *piece, at cache.Index) {
 	if m == nil || m.frame == nil || !f.dictionary.contextTakeover && len(m.frame) >= len(p.buf) {
 		return
 	}
+	f.lastPlain = p.buf
 	p.buf, p.text = m.frame, m
 	f.dictionary.last = m.text()
 }
@@ -168,6 +169,9 @@ func (m *madeFrame) text() text {
 func (f *flusher) find(t text) []byte {
 	if t.replayed != nil {
 		return t.replayed
+	}
+	if len(f.lastPlain) > 0 && hashOf(wsframe.Payload(f.lastPlain)) == t.hash {
+		return wsframe.Payload(f.lastPlain)
 	}
 	it, ok := t.log.Record(t.at)
 	if !ok {

@@ -19,8 +19,8 @@ type visited struct {
 
 func (v visited) Due() { v.due() }
 
-// Encoding frames is slow, above all for a topic with a schema. A subscriber that needs the frames of many
-// segments must end its flush after each segment, so that other subscribers do not wait for seconds.
+// Encoding frames is slow, above all for a topic with a schema. A subscriber that needs many such frames
+// must end its flush after each read, so that other subscribers do not wait for seconds.
 func TestOthersAreFlushedWhileFramesAreEncoded(t *testing.T) {
 	r := newRoom(t)
 	reader := r.client()
@@ -105,5 +105,35 @@ func TestAFlushEvaluatesNoMoreThanTheEvaluatorCaches(t *testing.T) {
 	next := f.chunkFrames((*sub.cursors.Load())[0], all)
 	if all.Count() < 2*cachedRecords || next < cachedRecords/2 || next > cachedRecords {
 		t.Errorf("of %d records a flush evaluated %d", all.Count(), next)
+	}
+}
+
+// A compressed record refers to the one before it. The cache has no frame of an old record, so the flush must remember it.
+func TestOldRecordsAreCompressedAfterEachOther(t *testing.T) {
+	r := newRoom(t)
+	const records = 20
+	made := 0
+	for range records {
+		r.head.Seqno++
+		r.log.Append(cache.Batch{
+			Records: []cache.Record{{Key: []byte("k"), Pos: r.head}},
+			Keep:    func(dst []byte, _ int) []byte { return append(dst, '1') },
+			Frame: func(dst, kept []byte, at cache.Record, prev bridge.Position, hasPrev bool) []byte {
+				made++
+				return r.svc.Encoder.AppendMsg(dst, bridge.TopicPartition{Topic: "t"}, bridge.Record{Key: at.Key, Value: kept}, at.Pos, prev, hasPrev)
+			},
+		})
+	}
+	s := r.client()
+	s.Deflate(true)
+	sub := r.subscribe(s, "k", 0)
+	s.Lock()
+	defer s.Unlock()
+	var f flusher
+	f.init(s.shard)
+	f.most, f.dictionary = maxFlushBytes, *s.dictionary
+	f.readLog((*sub.cursors.Load())[0], 0, records)
+	if len(f.pieces) != records || f.pieces[records-1].text.base == 0 || made != records {
+		t.Errorf("%d frames were made for %d pieces", made, len(f.pieces))
 	}
 }
