@@ -21,6 +21,9 @@ type cacheFill struct {
 	// missesBefore is the time before which the log may lack records that neither have expired nor were evicted. It is
 	// zero if the log lacks none.
 	missesBefore time.Time
+	// merges counts the merges of old epochs, and forgotten is the newest epoch whose records they have renumbered.
+	merges    int
+	forgotten port.Epoch
 }
 
 func newCacheFill() cacheFill {

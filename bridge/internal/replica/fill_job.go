@@ -34,6 +34,7 @@ type fillJob struct {
 	last      stepSize  // This is the size of the last step, or zero before the first.
 	failures  int       // This counts the steps that have failed in a row.
 	retryAt   time.Time
+	merges    int // This is cacheFill.merges at the start of the current step or copy.
 
 	source  string
 	records int
@@ -76,6 +77,7 @@ const (
 var (
 	errSuperseded  = errors.New("another fill has started")
 	errFillStalled = errors.New("no records have arrived for a minute")
+	errRenumbered  = errors.New("old epochs were merged while their records were read")
 )
 
 // newFillJob empties a partition's log, and returns the job that fills it. The caller holds the partition's lock.
@@ -209,7 +211,7 @@ func (j *fillJob) prependRange(ctx context.Context, b *Replica, how fillStep) er
 		wanted.Bytes = min(cmp.Or(fetchBytes, pacedFetchBytes), pacedFetchBytes)
 	}
 	var base port.Position
-	if err := j.view(func(l *ledger.Ledger) { base = l.Before(from) }); err != nil {
+	if err := j.view(func(l *ledger.Ledger) { base, j.merges = l.Before(from), p.fill.merges }); err != nil {
 		return err
 	}
 	staged := &stagedRange{log: j.prepender.Stage(base), size: stepSize{offsets: p.Scale.Kafka(j.to - from)}}
@@ -270,13 +272,17 @@ func (j *fillJob) stage(ctx context.Context, b *Replica, staged *stagedRange, to
 	p, next := j.p, min(part.Next, j.to)
 	part.Records = b.schemas.Decode(ctx, p, topic, part.Records)
 	var s ledger.Stamped
-	var isSameLog bool
+	var isSameLog, isRenumbered bool
+	base := staged.log.Bounds().Base
 	err := j.view(func(l *ledger.Ledger) {
+		isRenumbered = j.isRenumbered(base)
 		isSameLog, s = l.Leaders().Matches(part, next), l.StampOld(part.Records, next)
 	})
 	switch {
 	case err != nil:
 		return err
+	case isRenumbered:
+		return errRenumbered
 	case part.Unreadable != nil:
 		// The cluster could read it once. A replay reports it to the clients that need it.
 		staged.log.Reset(s.Head)
@@ -341,7 +347,12 @@ func (j *fillJob) prepend(staged *stagedRange) (takesMore bool) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if j.isCurrent() {
+	switch {
+	case !j.isCurrent():
+	case j.isRenumbered(base): // The merge came too early for evictMerged to see these records.
+		p.Log.Reset(p.ledger.Head())
+		p.fill.missesBefore, j.endsEarly, takesMore = time.Now(), true, false
+	default:
 		p.fill.missesBefore = j.reached
 		p.countStaged(staged.omitted, j.counted)
 	}

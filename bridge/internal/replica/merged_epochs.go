@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"time"
+
 	"github.com/tidewire/tidewire/bridge/internal/ledger"
 	"github.com/tidewire/tidewire/bridge/port"
 )
@@ -14,7 +16,21 @@ func (p *Partition) evictMerged(before ledger.EpochList) {
 		return
 	}
 	forgotten, previous := epochs.NewestForgotten(before), epochs[len(epochs)-2]
-	if p.Log.Bounds().Base.Epoch <= forgotten { // This also ends a fill, because the log then takes no older records.
-		p.Log.Reset(port.Position{Epoch: previous.Epoch, Seqno: port.Seqno(previous.End - previous.First)})
+	p.fill.merges++
+	p.fill.forgotten = max(p.fill.forgotten, forgotten)
+	if p.Log.Bounds().Base.Epoch > forgotten {
+		return
 	}
+	p.Log.Reset(port.Position{Epoch: previous.Epoch, Seqno: port.Seqno(previous.End - previous.First)})
+	p.fill.missesBefore = time.Now()
+	if p.fill.job != nil { // A log that was reset takes no older records.
+		p.fill.job = nil
+		p.fill.admitReaders()
+	}
+}
+
+// isRenumbered reports whether a merge since the start of the job's step or copy may have changed the positions after
+// base. The caller holds the partition's lock.
+func (j *fillJob) isRenumbered(base port.Position) bool {
+	return j.p.fill.merges != j.merges && base.Epoch <= j.p.fill.forgotten
 }
