@@ -150,7 +150,7 @@ func TestIndexedReplaysKeepTheirConnections(t *testing.T) {
 			t.Errorf("after a pause, %d connections are open, and %d are new", b.open.Load(), b.dials.Load()-dials)
 		}
 
-		b.delay.Store(int64(5 * time.Second))
+		b.delay.Store(int64(3 * cancelGrace))
 		began := time.Now()
 		b.burst(2*fetchqueue.MaxWidth, 20*time.Millisecond, context.DeadlineExceeded)
 		if took := time.Since(began); took > 2*cancelGrace {
@@ -161,7 +161,7 @@ func TestIndexedReplaysKeepTheirConnections(t *testing.T) {
 }
 
 // A handshake takes as long as twenty fetches. The replays use what they have meanwhile.
-func TestReplaysDialOneAtATime(t *testing.T) {
+func TestReplaysAtFirstDialOneAtATime(t *testing.T) {
 	simnet.Bubble(t, func(t *testing.T) {
 		b := newFarBroker(t)
 		b.dialTime.Store(int64(time.Second))
@@ -171,6 +171,24 @@ func TestReplaysDialOneAtATime(t *testing.T) {
 			t.Errorf("the replays took %v, with %d dials at a time", took, b.mostDialling.Load())
 		}
 		time.Sleep(2 * time.Second)
+	})
+}
+
+// A crowd gets its connections to a distant broker back within a few handshakes.
+func TestReplaysDialMoreAsConnectionsWork(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		const handshake = 400 * time.Millisecond
+		b := newFarBroker(t)
+		b.burst(1000, time.Minute, nil)
+		time.Sleep(time.Minute)
+		b.dialTime.Store(int64(handshake))
+		var crowd sync.WaitGroup
+		defer crowd.Wait()
+		crowd.Go(func() { b.burst(2500, time.Minute, nil) })
+		time.Sleep(8 * handshake)
+		if b.open.Load() < fetchqueue.MaxWidth || b.mostDialling.Load() > fetchqueue.MaxWidth/4 {
+			t.Errorf("%d connections are open, after up to %d dials at a time", b.open.Load(), b.mostDialling.Load())
+		}
 	})
 }
 

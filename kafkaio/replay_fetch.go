@@ -19,7 +19,7 @@ import (
 const (
 	// cancelGrace is how long an indexed fetch may go on after its replay was cancelled. To abort a request closes its
 	// connection, so each client that left early would otherwise cost several handshakes.
-	cancelGrace = 500 * time.Millisecond
+	cancelGrace = 2 * time.Second
 	// replayWait is how long a broker may wait at the end of a log. It is short because other
 	// replays may wait for the place.
 	replayWait = 100 * time.Millisecond
@@ -102,7 +102,7 @@ func (f *replayFetch) attempt(ctx context.Context, addr string) error {
 func (f *replayFetch) awaitPlace(ctx context.Context, addr string) (string, error) {
 	for {
 		f.pacer = f.pacerOf(addr)
-		if err := f.ticket.Start(ctx, fetchqueue.Fetch{Broker: addr, IsTail: f.isTail, Pace: f.pace}); err != nil {
+		if err := f.ticket.Start(ctx, fetchqueue.Fetch{Broker: addr, MaxBytes: int(f.req.MaxBytes), IsTail: f.isTail, Pace: f.pace}); err != nil {
 			return "", err
 		}
 		leader, epoch, ok := f.topics.Leader(f.req.TP)

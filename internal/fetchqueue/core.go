@@ -14,6 +14,8 @@ const (
 	// A fetch first counts with the size of its flow's last answer, within these limits, so that fetches which wait
 	// together do not start at the same moment. A smaller fetch takes about as much CPU as one of minCost bytes.
 	minCost, maxCost = 32 << 10, 1 << 20
+	// A fetch is small if it asks for no more than maxSmallFetch bytes.
+	maxSmallFetch = 256 << 10
 )
 
 // An Obstacle is what keeps a fetch from starting.
@@ -33,35 +35,39 @@ type core struct {
 	active  []*flow // These flows have waiting tickets.
 	serial  int64   // This is the last serial number of a rank.
 	served  int64   // This is the virtual time at which the last fetch has started: see flow.used.
+	// largeEnd is the virtual time at which the last large fetch ends. Small ones that end before it need not wait for
+	// the rate, or the reader of one key would wait for a megabyte of a scan before each of its batches.
+	largeEnd int64
 
 	permits, longPermits int // So many are held.
 	longWaiting          int // So many tickets of the class long wait.
-	userPermits          map[sched.User]int
 	rate                 limiter.Rate
 	rateLimitedAt        int64 // The rate has last kept a fetch from starting then.
 }
 
 // A broker has the queue for one address. The empty address stands for fetches whose broker the caller does not know.
 type broker struct {
-	addr      string
-	width     width
-	running   int // So many fetches have a place.
-	permits   int // Its fetches hold so many of the node's permits.
-	pauseEnds int64
-	flows     [classes]flow
+	addr    string
+	width   width
+	running int // So many fetches have a place.
+	permits int // Its fetches hold so many of the node's permits.
+	// userPermits has those of each user. With one count for all brokers, a slow one could take all of a user's.
+	userPermits map[sched.User]int
+	pauseEnds   int64
+	flows       [classes]flow
 
 	refusals  int64
 	refusedAt int64 // A search was last refused then while it waited for the broker itself.
 }
 
-func newCore() core { return core{brokers: map[string]*broker{}, userPermits: map[sched.User]int{}} }
+func newCore() core { return core{brokers: map[string]*broker{}} }
 
 func (c *core) broker(addr string) *broker {
 	b := c.brokers[addr]
 	if b == nil {
-		b = &broker{addr: addr, width: width{size: FirstWidth}}
+		b = &broker{addr: addr, width: width{size: FirstWidth}, userPermits: map[sched.User]int{}}
 		for i := range classes {
-			b.flows[i] = flow{broker: b, class: i, users: map[sched.User]*userQueue{}}
+			b.flows[i] = flow{broker: b, class: i, lastBytes: map[bool]int{}, users: map[sched.User]*userQueue{}}
 		}
 		c.brokers[addr] = b
 	}
@@ -161,13 +167,25 @@ func (c *core) waitsForBroker(f *flow, now int64) bool {
 	return f.isFull() || now < b.pauseEnds || c.hasItsPermits(b) && b.running > b.permits*3/4
 }
 
-func (c *core) mayHoldMore(user sched.User) bool {
-	return user == sched.User{} || c.limits.Permits < 1 || c.userPermits[user] < half(c.limits.Permits)
+func (c *core) mayHoldMore(b *broker, user sched.User) bool {
+	return user == sched.User{} || c.limits.Permits < 1 || b.userPermits[user] < half(c.limits.Permits)
 }
 
 // charge counts bytes against the rate, and returns how long to wait before more. Negative bytes undo a charge.
 func (c *core) charge(bytes int, now int64) time.Duration {
 	return c.rate.ChargeWithBurst(rateBurst, now, bytes, c.limits.BytesPerSecond)
+}
+
+// chargeFor counts bytes of a ticket, which its flow has counted already.
+func (c *core) chargeFor(t *Ticket, bytes int, now int64) {
+	c.charge(bytes, now)
+	if !t.fetch.isSmall() {
+		c.largeEnd = max(c.largeEnd, t.flow.used)
+	}
+}
+
+func (c *core) overtakes(t *Ticket) bool {
+	return t.fetch.isSmall() && max(c.served, t.flow.used)+int64(t.estimate()) <= c.largeEnd
 }
 
 // obstacle returns what keeps all fetches of a flow from starting. If nothing does, it also returns whose turn it is.
@@ -180,11 +198,11 @@ func (c *core) obstacle(f *flow, now int64) (Obstacle, *userQueue) {
 	case c.lacksPermit(f):
 		return Permits, nil
 	}
-	next := f.next(c.mayHoldMore)
+	next := f.next(func(user sched.User) bool { return c.mayHoldMore(f.broker, user) })
 	switch {
 	case next == nil:
 		return Permits, nil
-	case c.charge(0, now) > 0:
+	case c.charge(0, now) > 0 && !c.overtakes(next.tickets[0]):
 		c.rateLimitedAt = now
 		return Rate, nil
 	}
@@ -231,24 +249,28 @@ func (c *core) start(t *Ticket, now int64) {
 	}
 	t.sharers = nil
 
-	t.expected = min(max(f.lastBytes, minCost), maxCost)
-	c.served = max(c.served, f.used)
-	f.used = c.served + int64(t.expected)
+	t.expected = t.estimate()
+	begins := max(c.served, f.used)
+	f.used = begins + int64(t.expected)
+	if c.charge(0, now) == 0 { // A fetch that passes those which wait for the rate must not cost them their turn.
+		c.served = begins
+	}
 	if f.class.isLimited() {
 		c.countPermit(t, 1)
-		c.charge(t.expected, now)
+		c.chargeFor(t, t.expected, now)
 	}
 }
 
 func (c *core) countPermit(t *Ticket, n int) {
+	b := t.flow.broker
 	c.permits += n
-	t.flow.broker.permits += n
+	b.permits += n
 	if t.flow.class == long {
 		c.longPermits += n
 	}
-	c.userPermits[t.user] += n
-	if c.userPermits[t.user] == 0 {
-		delete(c.userPermits, t.user)
+	b.userPermits[t.user] += n
+	if b.userPermits[t.user] == 0 {
+		delete(b.userPermits, t.user)
 	}
 }
 
@@ -294,13 +316,13 @@ func (c *core) read(t *Ticket, bytes int, now int64) {
 	}
 	f := t.flow
 	if t.expected > 0 {
-		f.lastBytes = bytes
+		f.lastBytes[t.fetch.isSmall()] = bytes
 		f.used += int64(max(bytes, minCost) - t.expected)
 	} else {
 		f.used += int64(bytes)
 	}
 	if f.class.isLimited() {
-		c.charge(bytes-t.expected, now)
+		c.chargeFor(t, bytes-t.expected, now)
 	}
 	t.expected = 0
 }

@@ -17,7 +17,7 @@
 //     start. In the order of single fetches, each reader of a crowd would get some of its records, and none all.
 //  3. A request that has had [ShortFetches] is long. Long requests take turns fetch by fetch.
 //  4. While other users wait, one user gets at most every second turn, and goes to the end of the queue after each
-//     [userBurst] of requests. A user holds at most half of the permits.
+//     [userBurst] of requests. At each broker, a user holds at most half of the permits.
 //
 // A search that has no fetch after [Patience] is refused, when it has cost Kafka nothing: see [Request.Await], and
 // [burst] for the exception. The queues have no limit of their own, because each waiting fetch belongs to a replay or

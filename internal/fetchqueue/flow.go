@@ -12,6 +12,7 @@ type class uint8
 const (
 	search   class = iota // Searches have a deadline, so they would never get past a backlog of resumes.
 	short                 // These are the fetches of other short requests.
+	scan                  // These are the large fetches of short requests, behind each of which small ones would wait for the rate.
 	long                  // See ShortFetches.
 	backfill              // The backfill of the key index ends the scans that it competes with.
 	internal              // The node reads for itself, as for its cache, its states or deduplication.
@@ -20,7 +21,7 @@ const (
 )
 
 // keepsPlace reports whether all fetches of a request have the place of its first one. The other classes are bulk reads.
-func (c class) keepsPlace() bool { return c <= short }
+func (c class) keepsPlace() bool { return c <= scan }
 
 // isLimited reports whether the node's permits and rate apply.
 func (c class) isLimited() bool { return c <= backfill }
@@ -35,8 +36,8 @@ type flow struct {
 	class  class
 	// used is the virtual time of start-time fair queueing, in bytes. The flow with the lowest one is next.
 	used      int64
-	lastBytes int // The flow's last answer had so many bytes.
-	running   int // So many of its fetches have a place.
+	lastBytes map[bool]int // The last answer had so many bytes, for a small fetch and for a large one.
+	running   int          // So many of its fetches have a place.
 
 	burst burst
 

@@ -107,8 +107,8 @@ func (s *simulation) runFor(d time.Duration) {
 func (s *simulation) dispatch() {
 	for t := s.core.startNext(s.now); t != nil; t = s.core.startNext(s.now) {
 		b := t.flow.broker
-		if b.running > b.width.size || s.core.permits > s.core.limits.Permits || s.core.userPermits[t.user] > half(s.core.limits.Permits) {
-			s.t.Fatalf("%d of %d places and %d permits are taken, %d by one user", b.running, b.width.size, s.core.permits, s.core.userPermits[t.user])
+		if b.running > b.width.size || s.core.permits > s.core.limits.Permits || b.userPermits[t.user] > half(s.core.limits.Permits) {
+			s.t.Fatalf("%d of %d places and %d permits are taken, %d by one user", b.running, b.width.size, s.core.permits, b.userPermits[t.user])
 		}
 		s.fetch(t, s.owners[t])
 	}
@@ -128,7 +128,7 @@ func (s *simulation) fetch(t *Ticket, r *simReader) {
 		if hasExpired {
 			s.core.answered(t, Overloaded, s.now)
 			s.core.end(t, s.now)
-			s.core.enqueue(t, Fetch{Broker: r.broker}, s.now)
+			s.core.enqueue(t, Fetch{Broker: r.broker, MaxBytes: r.bytes}, s.now)
 			return
 		}
 		s.core.answered(t, Good, s.now)
@@ -154,7 +154,7 @@ func (s *simulation) readAhead(r *simReader) {
 		t := new(Ticket)
 		r.tickets, s.owners[t] = append(r.tickets, t), r
 		s.core.add(t, r.request, r.isLong, s.now)
-		s.core.enqueue(t, Fetch{Broker: r.broker}, s.now)
+		s.core.enqueue(t, Fetch{Broker: r.broker, MaxBytes: r.bytes}, s.now)
 	}
 }
 
@@ -204,7 +204,7 @@ func (s *simulation) served(readers []*simReader) (n int, longest time.Duration)
 
 func (s *simulation) wantIdle() {
 	c := &s.core
-	if len(c.active) > 0 || c.permits != 0 || c.longPermits != 0 || c.longWaiting != 0 || len(c.userPermits) > 0 {
+	if len(c.active) > 0 || c.permits != 0 || c.longPermits != 0 || c.longWaiting != 0 || len(c.brokers["a"].userPermits) > 0 {
 		s.t.Errorf("%d flows and %d permits are left", len(c.active), c.permits)
 	}
 }
@@ -368,6 +368,45 @@ func TestSlowBrokersDelayNoOther(t *testing.T) {
 			}
 		}
 	})
+}
+
+// All clients have one address. Its fetches from a slow broker must leave permits for those from another.
+func TestOneUsersSlowBrokerDelaysNoOther(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		s.arrive(100, time.Minute, simReader{user: "all"})
+		s.runFor(2 * time.Second)
+		s.brokers["a"].latency = 8 * time.Second
+		rooms := s.arrive(5, 20*time.Second, simReader{user: "all", broker: "b", fetches: 4})
+		s.runFor(21 * time.Second)
+		if served, longest := s.served(*rooms); served < len(*rooms) || longest > 4*s.brokers["b"].latency {
+			s.t.Errorf("%d of %d are served, and one has taken %v", served, len(*rooms), longest)
+		}
+	})
+}
+
+// Each fetch of a scan takes seconds of a low rate. Small ones overtake it, but not for more bytes than it has read.
+func TestSmallFetchesOvertakeAScan(t *testing.T) {
+	for _, like := range []simReader{{class: short}, {class: short, isLong: true}, {class: backfill}} {
+		simulate(t, func(s *simulation) {
+			s.core.limits.BytesPerSecond, s.brokers["a"].latency = 256<<10, 2*time.Millisecond
+			like.fetches, like.bytes, like.ahead = 1000, maxCost, 1
+			scan := s.ask(like)
+			s.runFor(time.Second)
+			for range 20 {
+				phone := s.ask(simReader{class: []class{search, short}[s.random.IntN(2)], fetches: 4})
+				s.runFor(3 * time.Second)
+				if served, took := s.served([]*simReader{phone}); served == 0 || took > 50*time.Millisecond {
+					s.t.Fatalf("four small fetches have taken %v", took)
+				}
+			}
+			before := scan.read
+			greedy := s.ask(simReader{class: short, fetches: ShortFetches - 1})
+			s.runFor(30 * time.Second)
+			if scanned := scan.read - before; greedy.read > scanned+2*maxCost || scanned > greedy.read+2*maxCost {
+				s.t.Errorf("small fetches have read %d bytes, and the scan %d", greedy.read, scanned)
+			}
+		})
+	}
 }
 
 func TestABackfillHasItsShareWhileClientsScan(t *testing.T) {

@@ -48,12 +48,16 @@ const (
 type Fetch struct {
 	// Broker is the address of the partition's leader. Without one, only the node's limits apply.
 	Broker string
+	// MaxBytes is the limit of the answer, which a single batch may exceed. It is 0 if that is not known.
+	MaxBytes int
 	// IsTail means that the fetch waits at the end of a log.
 	IsTail bool
 	// Pace is called when nothing else keeps the fetch from starting. If it returns a positive duration, all fetches
 	// from the broker pause for so long. It must return at once, and must not call the Scheduler. It may be nil.
 	Pace func() time.Duration
 }
+
+func (f *Fetch) isSmall() bool { return 0 < f.MaxBytes && f.MaxBytes <= maxSmallFetch }
 
 // An Outcome is what a fetch has shown about its broker's load.
 type Outcome uint8
@@ -85,9 +89,16 @@ func (t *Ticket) class() class {
 		return tail
 	case c.keepsPlace() && (t.isLong || t.request.IsLong()):
 		return long
+	case c.keepsPlace() && !t.fetch.isSmall():
+		return scan
 	default:
 		return c
 	}
+}
+
+// estimate returns how many bytes the ticket's fetch counts for until it has read them.
+func (t *Ticket) estimate() int {
+	return min(max(t.flow.lastBytes[t.fetch.isSmall()], minCost), maxCost)
 }
 
 // isUnderWay reports whether a waiting ticket has the place of an earlier fetch of its request.
@@ -127,7 +138,7 @@ func (t *Ticket) Start(ctx context.Context, fetch Fetch) error {
 	}
 	obstacle, _ := s.core.obstacle(t.flow, queuedAt)
 	isLimited, reached := t.flow.class.isLimited(), s.core.limits.Reached
-	lacksPermit := obstacle == Permits || isLimited && !s.core.mayHoldMore(t.user)
+	lacksPermit := obstacle == Permits || isLimited && !s.core.mayHoldMore(t.flow.broker, t.user)
 	s.mu.Unlock()
 	if lacksPermit {
 		reached(Permits)

@@ -15,13 +15,16 @@ const (
 	KeptConnections = 8
 	// LimitTime is how long a FetchPool opens no further connections to a broker after a dial has failed.
 	LimitTime = 10 * time.Second
+	// A broker gets one dial at a time for each openPerDial connections that work. With only one, a crowd would wait for
+	// seconds until a distant broker has its width again.
+	openPerDial = 4
 )
 
 // A FetchPool has the connections for reads of older records. A crowd wants dozens for each broker, which may limit
 // them, so the pool takes care that the feed, the producer and other programs on this address still get theirs:
 //
-//   - It dials one connection at a time, in the background. With TLS and SASL a handshake costs more than many fetches,
-//     so a fetch takes whichever connection is free first, and no handshake is abandoned.
+//   - It dials in the background, at first one connection at a time. With TLS and SASL a handshake costs more than many
+//     fetches, so a fetch takes whichever connection is free first, and no handshake is abandoned.
 //   - After it has grown, it checks with one more dial that it has not taken the broker's last connection.
 //   - If any dial of the Client fails, it gives back half of its connections to that broker.
 //   - It closes the connections that have been idle for pingIdleAfter, except for KeptConnections.
@@ -40,14 +43,15 @@ type FetchPool struct {
 
 // brokerConns are the connections to one broker. FetchPool.mu guards them.
 type brokerConns struct {
-	addr       string
-	open       int               // So many are idle or in use.
-	idle       []idleConn        // The longest idle is first.
-	waiters    []chan dialResult // Each has one slot. There are none while a connection is idle.
-	isDialling bool
-	limit      int // Until limitEnds, at most so many stay open.
-	limitEnds  time.Time
-	expiry     *time.Timer // It is nil unless it is going to call closeUnused.
+	addr      string
+	open      int               // So many are idle or in use.
+	idle      []idleConn        // The longest idle is first.
+	waiters   []chan dialResult // Each has one slot. There are none while a connection is idle.
+	dialling  int               // So many dials are under way.
+	probed    int               // The broker has had room for one more than so many connections.
+	limit     int               // Until limitEnds, at most so many stay open.
+	limitEnds time.Time
+	expiry    *time.Timer // It is nil unless it is going to call closeUnused.
 }
 
 // A dialResult ends the wait for a connection.
@@ -135,43 +139,38 @@ func (p *FetchPool) await(ctx context.Context, addr string, wait chan dialResult
 
 func (b *brokerConns) isLimited() bool { return time.Now().Before(b.limitEnds) }
 
-func (b *brokerConns) wantsMore() bool {
-	return len(b.waiters) > 0 && (b.open < b.limit || !b.isLimited())
+// dialIfWanted starts the dials that the waiters need. The caller holds mu.
+func (p *FetchPool) dialIfWanted(b *brokerConns) {
+	for b.dialling < min(len(b.waiters), max(1, b.open/openPerDial)) && (b.open+b.dialling < b.limit || !b.isLimited()) && p.ctx.Err() == nil {
+		p.dial(b, false)
+	}
 }
 
-// dialIfWanted starts the goroutine that dials, unless it runs already. The caller holds mu.
-func (p *FetchPool) dialIfWanted(b *brokerConns) {
-	if b.isDialling || !b.wantsMore() || p.ctx.Err() != nil {
-		return
-	}
-	b.isDialling = true
+// dial starts a dial. A probe only checks that the broker has room for another connection. The caller holds mu.
+func (p *FetchPool) dial(b *brokerConns, isProbe bool) {
+	b.dialling++
 	p.dials.Go(func() {
-		for isProbe, goesOn := false, true; goesOn; {
-			w, err := p.client.Open(p.ctx, b.addr)
-			isProbe, goesOn = p.dialled(b, isProbe, w, err)
+		w, err := p.client.Open(p.ctx, b.addr)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		b.dialling--
+		switch {
+		case err != nil && b.open == 0:
+			b.failWaiters(DialError{err})
+		case err != nil: // The waiters get the other connections.
+			p.setLimit(b, b.open)
+		case isProbe && len(b.waiters) == 0:
+			w.Close()
+			b.probed = b.open
+		default:
+			b.open++
+			p.release(b, dialResult{conn: w})
+		}
+		p.dialIfWanted(b)
+		if b.dialling == 0 && b.open > max(1, b.probed) && !b.isLimited() && p.ctx.Err() == nil {
+			p.dial(b, true)
 		}
 	})
-}
-
-// dialled handles the result of a dial, and says whether another follows. A probe only checks that the broker has room.
-func (p *FetchPool) dialled(b *brokerConns, wasProbe bool, w *Conn, err error) (isProbe, goesOn bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch {
-	case err != nil && b.open == 0:
-		b.failWaiters(DialError{err})
-	case err != nil: // The waiters get the other connections.
-		p.setLimit(b, b.open)
-	case wasProbe && len(b.waiters) == 0:
-		w.Close()
-	default:
-		b.open++
-		p.release(b, dialResult{conn: w})
-		isProbe = !b.wantsMore() && b.open > 1 && !b.isLimited()
-		goesOn = p.ctx.Err() == nil && (isProbe || b.wantsMore())
-	}
-	b.isDialling = goesOn
-	return isProbe, goesOn
 }
 
 func (b *brokerConns) failWaiters(err error) {
@@ -195,7 +194,7 @@ func (p *FetchPool) setLimit(b *brokerConns, limit int) {
 	if b.isLimited() {
 		limit = min(limit, b.limit)
 	}
-	b.limit, b.limitEnds = limit, time.Now().Add(LimitTime)
+	b.limit, b.limitEnds, b.probed = limit, time.Now().Add(LimitTime), 0
 	b.closeIdle(min(len(b.idle), max(0, b.open-limit)))
 	p.limited(b.addr, limit)
 }
@@ -236,6 +235,7 @@ func (p *FetchPool) closeUnused(b *brokerConns) {
 		left := pingIdleAfter - time.Since(b.idle[0].since)
 		if left <= 0 {
 			b.closeIdle(1)
+			b.probed = 0 // A neighbour may take the room.
 			continue
 		}
 		b.expiry = time.AfterFunc(left, func() {

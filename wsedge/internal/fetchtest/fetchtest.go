@@ -13,5 +13,5 @@ func StartFetch(ctx context.Context, opts bridge.FetchOptions) error {
 	if err := opts.Before(ctx); err != nil {
 		return err
 	}
-	return opts.Ticket.Start(ctx, fetchqueue.Fetch{Broker: "kafka:9092"})
+	return opts.Ticket.Start(ctx, fetchqueue.Fetch{Broker: "kafka:9092", MaxBytes: opts.Bytes})
 }
