@@ -177,8 +177,8 @@ func (h *night) fill(ctx context.Context) error {
 			return err
 		}
 	}
-	if h.s.night.isLimited { // Packing has made room, which a fifth of the records fill again.
-		return h.write(ctx, records, records+records/5)
+	if h.s.night.isLimited { // Packing has made room, which a third of the records fill again.
+		return h.write(ctx, records, records+records/3)
 	}
 	return nil
 }
