@@ -11,7 +11,8 @@ import (
 )
 
 // TestReadersAndAppendersTogether runs readers of every kind with appenders while memory is short,
-// segments are packed and copied, and records expire. Each frame names its record, so a torn or moved frame is detected. Each
+// segments are packed and copied, and records expire. Each frame names its record, so a
+// torn or moved frame is detected. Each
 // reader must see the positions of its key rise, and every record unless the reader was too slow.
 func TestReadersAndAppendersTogether(t *testing.T) {
 	clk := newClock()

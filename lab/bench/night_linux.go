@@ -128,7 +128,7 @@ func (h *night) start(ctx context.Context, server string) (err error) {
 // measureEdge starts an edge of the other build for a node, and checks the records in its cache.
 func (h *night) measureEdge(ctx context.Context, n *nightNode) error {
 	if n.server == ServerOld || h.b.o.Old != "" {
-		n.cluster.Program = h.b.program(n.server != ServerOld) // Edges take their program from the voters' configuration.
+		n.cluster.Program = h.b.program(n.server != ServerOld) // Edges copy the voters' configuration.
 	}
 	began := time.Now()
 	if err := h.b.startEdges(n.tidewire, 1); err != nil {

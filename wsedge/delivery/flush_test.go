@@ -108,7 +108,7 @@ func TestAFlushEvaluatesNoMoreThanTheEvaluatorCaches(t *testing.T) {
 	}
 }
 
-// A compressed record refers to the one before it. The cache has no frame of an old record, so the flush must remember it.
+// A compressed record refers to the one before it. The cache has no frame of an old record, so the flush keeps it.
 func TestOldRecordsAreCompressedAfterEachOther(t *testing.T) {
 	r := newRoom(t)
 	const records = 20
