@@ -140,6 +140,8 @@ type Config struct {
 
 	// KeepEntries shortens the hour of replication.Config.KeepEntries in tests.
 	KeepEntries time.Duration
+	// SnapshotEntries lowers replication.Config.SnapshotEntries in tests.
+	SnapshotEntries uint64
 	// KeyIndexFileEntries makes the files of the key index small in tests.
 	KeyIndexFileEntries int
 	// Network replaces TCP in tests.

@@ -29,12 +29,16 @@ func TestRollingRestartKeepsTheCache(t *testing.T) {
 		k.create(t, "orders", 3, nil)
 		k.create(t, "quiet", 12, nil)
 		var reachLogged atomic.Int64
+		var hasFilled sync.Map
 		c := startCluster(t, k, 3, "orders,quiet", func(cfg *config.Config) {
 			withEdges(cfg)
 			cfg.Groups, cfg.CacheBytes, cfg.CacheTTL = 2, budget, 6*time.Hour
+			cfg.SnapshotEntries = 4 // Otherwise the voters would get all records from their Raft logs.
 			cfg.Log = cfg.Log.Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
 				if message == "cache restored" {
 					reachLogged.Add(1)
+				} else if message == "cache filled" {
+					hasFilled.Store(cfg.NodeID, true)
 				}
 			}))
 		})
@@ -78,6 +82,7 @@ func TestRollingRestartKeepsTheCache(t *testing.T) {
 			}
 		})
 		reachLogged.Store(0)
+		hasFilled.Clear()
 		for i := range c.nodes {
 			c.stop(i)
 			c.start(i)
@@ -85,6 +90,9 @@ func TestRollingRestartKeepsTheCache(t *testing.T) {
 		}
 		for i, a := range c.nodes {
 			eventually(t, "the fill to end", func() bool { return a.node.Status().Cache.Filling == 0 })
+			if _, ok := hasFilled.Load(a.cfg.NodeID); !ok {
+				t.Errorf("%s has not filled its cache", a.cfg.NodeID)
+			}
 			got := a.node.Status().Cache
 			if got.Records < had[i]*9/10 || got.ReachSeconds == nil || *got.ReachSeconds < 2*60 {
 				t.Errorf("%s had %d records, and has %+v", a.cfg.NodeID, had[i], got)

@@ -47,7 +47,7 @@ func (n *Node) join() error {
 		Groups: n.cfg.Groups, Dir: n.cfg.DataDir, Log: n.log, Machine: n.bridge, Service: n.traces.Service((*peerService)(n)), Fit: n.reach.Fit,
 		State: n.bridge.StateService(), Dial: n.cfg.Network.Dial,
 		Setup: n.survey.Setup, Coverage: n.survey.Coverage, Seek: n.bridge.LocalSeek, TimeIndex: n.bridge.TimeIndex, KeyOffsets: n.bridge.LocalKeyOffsets,
-		WriteBehind: n.cfg.WriteBehind, KeepEntries: n.cfg.KeepEntries, RecoveryEntry: bridge.RecoveryEntry(),
+		WriteBehind: n.cfg.WriteBehind, SnapshotEntries: n.cfg.SnapshotEntries, KeepEntries: n.cfg.KeepEntries, RecoveryEntry: bridge.RecoveryEntry(),
 		Sessions: func(ctx context.Context, inquiry []byte) ([]byte, error) { return explain.Answer(ctx, n.edge, inquiry) },
 	})
 	if err != nil {
