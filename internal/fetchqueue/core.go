@@ -123,7 +123,7 @@ func (c *core) noteRemoval(f *flow) {
 
 // add makes a request one of a ticket's readers. The ticket gets the best place that any of them has.
 func (c *core) add(t *Ticket, r *Request, isLong bool, now int64) {
-	isLong = isLong || r.IsLong()
+	isLong = isLong && !r.IsSearch() || r.IsLong() // Searches that took turns would all run out of time.
 	if t.request == nil || t.isLong && !isLong || !t.isLong && !isLong && r.asked.isBefore(t.request.asked) {
 		if t.state == waiting {
 			c.withdraw(t)

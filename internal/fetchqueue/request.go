@@ -65,6 +65,9 @@ func (r *Request) Asked() int64 { return r.asked.time }
 // HasBegun reports whether a fetch for the request has started, or the request is part of a burst that has room for it.
 func (r *Request) HasBegun() bool { return r.hasBegun.Load() }
 
+// IsSearch reports whether the request comes from NewSearch.
+func (r *Request) IsSearch() bool { return r.class == search }
+
 // IsLong reports whether the request has had its ShortFetches.
 func (r *Request) IsLong() bool { return r.fetches.Load() >= ShortFetches }
 

@@ -124,7 +124,7 @@ func (s *backwardStep) locate(l *ledger.Ledger) {
 // lowest returns the offset down to which this step may search, and why no later step may go further, if Kafka has
 // earlier records.
 func (s *backwardStep) lowest(ctx context.Context) (lowest port.Offset, limited string, err error) {
-	earliest, err := s.b.recentLogStart(ctx, s.p, s.reset)
+	earliest, err := s.b.cfg.Offsets.Earliest(ctx, s.p.From)
 	earliest = s.p.Scale.Edge(earliest)
 	bound := s.b.cfg.MaxSince
 	switch {

@@ -1,8 +1,10 @@
 package past
 
 import (
+	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -76,6 +78,31 @@ func TestRoomsBeyondTheCapacityAreRefusedInTime(t *testing.T) {
 			r.wantIdle()
 		})
 	}
+}
+
+// So many rooms wait that a scan would be cheaper than all their fetches. But it would take longer than any can wait.
+func TestRoomsDoNotWaitForALongScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys, last, perSecond, seconds = 8000, 20, 200, 4
+		r, topic := newIndexedRoom(t, keys, last)
+		r.setRate(20 * last * int(topic.batchBytes())) // That is 20 rooms a second, and a scan takes 12 seconds.
+		var rooms sync.WaitGroup
+		var served atomic.Int64
+		for i := range bridge.Offset(perSecond * seconds) {
+			rooms.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				if _, oe := r.svc.Locate(ctx, &protocol.Op{Subject: *keySubject(i * 337 % keys), Last: last}); oe == nil {
+					served.Add(1)
+				}
+			})
+			time.Sleep(time.Second / perSecond)
+		}
+		rooms.Wait()
+		if scanned, _ := r.svc.ReplayedBytes(); served.Load() < 20*seconds || scanned > 0 {
+			t.Errorf("%d rooms have opened, and %d bytes were scanned", served.Load(), scanned)
+		}
+	})
 }
 
 // What a subject's readers have fetched stays within its limit, although it is all recent.

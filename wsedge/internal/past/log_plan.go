@@ -15,6 +15,8 @@ const (
 	scanCost = 1.5
 	// Above maxOwnDensity, even a lone replay scans: that costs few more bytes, and later readers can share them.
 	maxOwnDensity = 0.75
+	// A search would run out of time in a long scan, however many share it. So it needs at least minSearchDensity.
+	minSearchDensity = 0.25
 	// maxSampled is from how many of a partition's subjects the demand of all is estimated.
 	maxSampled = 256
 )
@@ -98,13 +100,16 @@ func (r *LogReader) prefersScan() bool {
 		list = list[len(run.list):]
 	}
 	density := cost / max(q.sizes.between(from, to), wholeFetchBytes)
+	// A short scan stays among the recent batches, so it would also have served the readers that have just left.
+	isShort := q.sizes.between(from, to)*float64(len(r.reads.queues)) < maxRecentBytes/2
+	if r.request.IsSearch() && !isShort && density < minSearchDensity {
+		return false
+	}
 	// The subject is probably as dense after its candidates. Otherwise a pass would lose its readers at their ends.
 	s.demand = demand{min(from, s.demand.from), max(to, min(r.end, from+r.needs)), max(density, s.demand.density)}
 	if density > maxOwnDensity && r.needs >= r.end-from {
 		return true
 	}
-	// A short scan stays among the recent batches, so it would also have served the readers that have just left.
-	isShort := q.sizes.between(from, to)*float64(len(r.reads.queues)) < maxRecentBytes/2
 	total, sampled := 0.0, 0
 	for _, other := range q.subjects {
 		if d := other.demand; other.readers > 0 || isShort {
