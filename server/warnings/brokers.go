@@ -15,7 +15,7 @@ func OfBrokers(brokers []fetchqueue.BrokerStatus) (all []port.TopicWarning) {
 			continue
 		}
 		message := fmt.Sprintf("Kafka broker %s serves older records more slowly than clients ask for them (fetches at a time: %d, waiting: %d, searches refused since the start: %d). "+
-			"Check its disks, its tiered storage, and its limits of connections and quotas, or raise TIDEWIRE_CACHE_TTL so that fewer clients need it",
+			"Check its disks, its tiered storage, its limits of connections and quotas, and this node's CPU. Or raise TIDEWIRE_CACHE_TTL so that fewer clients need it",
 			b.Addr, b.Width, b.Waiting, b.Refusals)
 		all = append(all, port.TopicWarning{Kind: port.ProblemSlowBroker, Key: b.Addr, Message: message})
 	}

@@ -188,16 +188,13 @@ func (t *keyTail) nextStep(ctx context.Context) (err error) {
 			}
 		}()
 	}
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
 	endLookup, err := s.svc.lookups.Acquire(ctx, s.who, nil)
 	if err != nil {
 		return err
 	}
 	found, err := s.svc.Backend.Earlier(ctx, t.tp(), s.op.Subject.Key, t.from, n)
 	endLookup()
-	if err != nil {
+	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return err
 	}
 	if found.Gap != "" {

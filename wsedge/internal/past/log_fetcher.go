@@ -29,9 +29,10 @@ func (q *readQueue) newFetcher(who rights.User, size int) fetcher {
 	return fetcher{queue: q, size: size, ticket: svc.Limits.Fetches.NewTicket(), cpu: svc.permit(who, listPriority{})}
 }
 
-// replay is Backend.Replay, whose before must call beginFetch. It ends with the queue's epoch.
+// replay is Backend.Replay with the fetcher's ticket. It ends with the queue's epoch.
 func (f *fetcher) replay(ctx context.Context, from bridge.Offset, before func(context.Context) error, emit func(bridge.Replayed) error) error {
-	defer f.endFetch()
+	defer f.ticket.End()
+	defer f.cpu.Release()
 	q, counter := f.queue, &f.queue.reads.indexed
 	if f.size == wholeFetch {
 		counter = &q.reads.scanned
@@ -55,15 +56,10 @@ func (f *fetcher) replay(ctx context.Context, from bridge.Offset, before func(co
 	})
 }
 
-// beginFetch sets the priority with which the next fetch is decoded. The previous fetch must have ended.
-func (f *fetcher) beginFetch(request *fetchqueue.Request, isLong bool) {
+// setPriority sets the priority with which fetches are decoded.
+func (f *fetcher) setPriority(request *fetchqueue.Request, isLong bool) {
 	f.cpu.Class, f.cpu.KeepsClass, f.cpu.Began = sched.ShortRead, true, request.Asked()
 	if isLong {
 		f.cpu.Class, f.cpu.Began = sched.LongRead, 0
 	}
-}
-
-func (f *fetcher) endFetch() {
-	f.cpu.Release()
-	f.ticket.End()
 }

@@ -182,9 +182,10 @@ func (r *LogReader) isLong(next run) bool {
 
 // start starts the fetch of a run for a reader, and inserts it at an index.
 func (s *subjectReads) start(r *LogReader, i int, run run, isLong bool) *ownFetch {
-	reads, ctx, request, fetcher := r.reads, s.ctx, r.request, s.queue.newFetcher(r.who, run.size)
+	reads, ctx, fetcher := r.reads, s.ctx, s.queue.newFetcher(r.who, run.size)
+	fetcher.setPriority(r.request, isLong)
 	f := &ownFetch{after: run.list[0].Before, upTo: run.list[len(run.list)-1].After, done: make(chan struct{}), ticket: fetcher.ticket}
-	f.ticket.Add(request, isLong)
+	f.ticket.Add(r.request, isLong)
 	s.fetches = slices.Insert(s.fetches, i, f)
 	fetch := func() {
 		stack.Grow()
@@ -192,11 +193,9 @@ func (s *subjectReads) start(r *LogReader, i int, run run, isLong bool) *ownFetc
 		at, lacksSchema := f.after, false
 		var batches []*sharedBatch
 		err := fetcher.replay(ctx, run.list[0].Offset, func(context.Context) error {
-			fetcher.endFetch()
 			if !run.list[0].After.After(at) { // The rest of the run is left to fetches that begin at its candidates.
 				return bridge.ErrStop
 			}
-			fetcher.beginFetch(request, isLong)
 			return nil
 		}, func(fetched bridge.Replayed) error {
 			if fetched.At.After(at) {

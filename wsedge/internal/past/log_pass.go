@@ -205,7 +205,6 @@ func (p *pass) skipToReaders(cancel context.CancelFunc) bool {
 // beforeFetch prepares the next fetch, if a reader wants the next records.
 func (p *pass) beforeFetch(context.Context) error {
 	q := p.queue
-	p.endFetch()
 	q.reads.mu.Lock()
 	defer q.reads.mu.Unlock()
 	defer q.startPasses()
@@ -215,7 +214,7 @@ func (p *pass) beforeFetch(context.Context) error {
 	if !p.isFetching {
 		return errNobodyWaits
 	}
-	p.beginFetch(g.first.request, q.isLong(g))
+	p.setPriority(g.first.request, q.isLong(g))
 	p.ticket.Assign(maps.Values(g.readers), q.isLong(g))
 	return nil
 }
