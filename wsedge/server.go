@@ -111,7 +111,7 @@ type Config struct {
 
 	// CPU limits the CPU that clients use together. Auth should take its permits from the same. Default: a new one.
 	CPU *sched.Scheduler
-	// Fetches has the brokers' queues in which the Backend's replays wait. The Server sets their limits. Default: new ones.
+	// Fetches has the queues in which the Backend's replays wait. The Server sets their limits. Default: new ones.
 	Fetches *fetchqueue.Scheduler
 	Limits  limits.Limits
 	Shards  int // workers that write to sockets, default GOMAXPROCS

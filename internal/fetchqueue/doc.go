@@ -11,8 +11,8 @@
 //
 // # Who is next
 //
-//  1. Each fetch has a [class]. The classes that wait get equal shares of the bytes, so neither a crowd nor long replays
-//     starve the others. A class of bulk reads takes at most half of a broker's places, so short reads seldom wait.
+//  1. Each fetch has a [class]. The classes that wait get equal shares of the bytes, so neither a crowd nor long
+//     replays starve the others. A class of bulk reads takes at most half of a broker's places, so others seldom wait.
 //  2. Within a class the oldest [Request] goes first. A reader that has begun therefore finishes before newer ones
 //     start. In the order of single fetches, each reader of a crowd would get some of its records, and none all.
 //  3. A request that has had [ShortFetches] is long. Long requests take turns fetch by fetch.
@@ -25,8 +25,8 @@
 //
 // # The width
 //
-// A broker's width is its number of places. It grows while fetches wait and answers are good, and halves at each sign of
-// overload, as TCP's congestion window does. See width.go.
+// A broker's width is its number of places. It grows while fetches wait and answers are good, and halves at each sign
+// of overload, as TCP's congestion window does. See width.go.
 //
 // core.go, flow.go, burst.go and width.go make the decisions, and have no clock, lock or goroutine.
 package fetchqueue

@@ -20,7 +20,7 @@ const (
 	classes
 )
 
-// keepsPlace reports whether all fetches of a request have the place of its first one. The other classes are bulk reads.
+// keepsPlace reports whether all fetches of a request have the place of its first one. Other classes are bulk reads.
 func (c class) keepsPlace() bool { return c <= scan }
 
 // isLimited reports whether the node's permits and rate apply.

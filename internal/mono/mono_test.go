@@ -26,6 +26,7 @@ var timesOfDay = map[string]int{
 	"bridge/internal/ledger/number.go":          8, // the number of an epoch, which is compared with a start and with Kafka's timestamps
 	"bridge/internal/replica/key_earlier.go":    1, // a time that Kafka is asked about
 	"bridge/internal/replica/copy.go":           1, // when a record arrived, for another node
+	"bridge/internal/replica/fill_job.go":       2, // is compared with Kafka's timestamps
 	"bridge/internal/keyoffsets/flush.go":       2, // orders files across restarts, and is compared with Kafka's timestamps
 	"bridge/internal/keyoffsets/topic.go":       2, // is compared with those times
 	"wsedge/internal/past/last.go":              1, // a time that Kafka is asked about
