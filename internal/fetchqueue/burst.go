@@ -15,10 +15,11 @@ type burst struct {
 }
 
 // hasRoomFor reports whether a search belongs to the burst, and would be done in time at the pace so far.
-func (b *burst) hasRoomFor(r *Request, now int64) bool {
+func (b *burst) hasRoomFor(r *Request, running int, now int64) bool {
 	if time.Duration(r.asked.time-b.began) > Patience || now <= b.began {
 		return false
 	}
-	possible := float64(b.answered) * float64(r.asked.time+int64(burstTime)-b.began) / float64(now-b.began)
+	done := b.answered + min(running, b.answered)/2 // The running fetches are about half done, if the broker answers.
+	possible := float64(done) * float64(r.asked.time+int64(burstTime)-b.began) / float64(now-b.began)
 	return float64(b.promised+r.expected) <= possible
 }

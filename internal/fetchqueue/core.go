@@ -349,7 +349,7 @@ func (c *core) refuse(r *Request, now int64) bool {
 	case r.HasBegun():
 		return false
 	case r.isRefused || f == nil:
-	case f.class == search && f.burst.hasRoomFor(r, now):
+	case f.class == search && f.burst.hasRoomFor(r, f.running, now):
 		f.burst.promised += r.expected
 		r.begin(r.asked.time, now)
 		return false
