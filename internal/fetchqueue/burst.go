@@ -12,6 +12,10 @@ type burst struct {
 	began    int64
 	promised int // The searches that have begun are expected to need so many fetches.
 	answered int
+
+	// The broker has last shown an overload at overloadedAt, when answered had the value answeredThen.
+	overloadedAt int64
+	answeredThen int
 }
 
 // hasRoomFor reports whether a search belongs to the burst, and would be done in time at the pace so far.
@@ -19,7 +23,11 @@ func (b *burst) hasRoomFor(r *Request, running int, now int64) bool {
 	if time.Duration(r.asked.time-b.began) > Patience || now <= b.began {
 		return false
 	}
-	done := b.answered + min(running, b.answered)/2 // The running fetches are about half done, if the broker answers.
-	possible := float64(done) * float64(r.asked.time+int64(burstTime)-b.began) / float64(now-b.began)
-	return float64(b.promised+r.expected) <= possible
+	// The running fetches are about half done, if the broker answers at all.
+	pace := float64(b.answered+min(running, b.answered)/2) / float64(now-b.began)
+	// A width that has grown too fast stalls the broker once, which says nothing about the time after that.
+	if since := now - b.overloadedAt; b.overloadedAt > 0 && since >= int64(calmTime) {
+		pace = float64(b.answered-b.answeredThen) / float64(since)
+	}
+	return float64(b.promised+r.expected-b.answered) <= pace*float64(r.asked.time+int64(burstTime)-now)
 }

@@ -298,6 +298,7 @@ func (c *core) answered(t *Ticket, outcome Outcome, now int64) {
 	switch outcome {
 	case Overloaded:
 		b.width.halve(t.round, now)
+		t.flow.burst.overloadedAt, t.flow.burst.answeredThen = now, t.flow.burst.answered
 	case Good:
 		t.flow.burst.answered++
 		if slices.ContainsFunc(c.active, func(f *flow) bool { return f.broker == b && f.class != tail && f.isFull() }) {

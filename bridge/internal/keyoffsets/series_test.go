@@ -8,7 +8,7 @@ func TestHashesDependOnTheSecret(t *testing.T) {
 		s := seriesOf(New(Config{Dir: dir, Keys: func(Topic) string { return "" }}), 0)
 		return s.Entry([]byte("room"), 0).hash
 	}
-	if hashIn(t.TempDir()) == hashIn(t.TempDir()) {
+	if one, other := t.TempDir(), t.TempDir(); hashIn(one) == hashIn(other) {
 		t.Error("two indexes with different secrets give a key the same hash")
 	}
 }
