@@ -7,7 +7,7 @@ const burstTime = 9 * time.Second
 
 // A burst is what a flow has done since its queue was last empty. It spares the searches at the start of a crowd, which
 // may be all that come: if they were refused, the broker would be idle until their retries. Later searches get no more
-// than Patience, or a lasting overload would make each that is served wait for burstTime.
+// than QueueTimeout, or a lasting overload would make each that is served wait for burstTime.
 type burst struct {
 	began    int64
 	promised int // The searches that have begun are expected to need so many fetches.
@@ -20,7 +20,7 @@ type burst struct {
 
 // hasRoomFor reports whether a search belongs to the burst, and would be done in time at the pace so far.
 func (b *burst) hasRoomFor(r *Request, running int, now int64) bool {
-	if time.Duration(r.asked.time-b.began) > Patience || now <= b.began {
+	if time.Duration(r.asked.time-b.began) > QueueTimeout || now <= b.began {
 		return false
 	}
 	// The running fetches are about half done, if the broker answers at all.

@@ -343,7 +343,7 @@ func (c *core) end(t *Ticket, now int64) {
 	t.state = idle
 }
 
-// refuse decides about a search whose patience has ended, and reports whether it is refused. Otherwise it has begun.
+// refuse decides about a search whose timeout has passed, and reports whether it is refused. Otherwise it has begun.
 func (c *core) refuse(r *Request, now int64) bool {
 	f := r.waitsIn
 	switch {

@@ -19,7 +19,7 @@
 //  4. While other users wait, one user gets at most every second turn, and goes to the end of the queue after each
 //     [userBurst] of requests. At each broker, a user holds at most half of the permits.
 //
-// A search that has no fetch after [Patience] is refused, before it has cost Kafka much: see [Request.Await], and
+// A search that has no fetch after [QueueTimeout] is refused, before it has cost Kafka much: see [Request.Await], and
 // [burst] for the exception. The queues have no limit of their own, because each waiting fetch belongs to a replay or
 // an op, which the edge limits.
 //

@@ -14,10 +14,10 @@ const (
 	// ShortFetches is how many fetches a request makes with the place that it got when its client asked. A long replay
 	// is always the oldest, so without this limit it would keep all others waiting.
 	ShortFetches = 256
-	// Patience is how long a search waits for its first fetch.
-	Patience = 3 * time.Second
-	// minPatience lets a search that has spent its patience on something else still start if the queue is short.
-	minPatience = 250 * time.Millisecond
+	// QueueTimeout is how long a search waits for its first fetch.
+	QueueTimeout = 3 * time.Second
+	// minQueueWait lets a search that has spent its time on something else still start if the queue is short.
+	minQueueWait = 250 * time.Millisecond
 )
 
 // ErrBusy refuses a search that has not got its first fetch in time.
@@ -92,14 +92,14 @@ func (r *Request) begin(rankTime, now int64) {
 }
 
 // Await calls wait, which waits for the request's fetches or for what precedes them. If the request has not begun after
-// Patience, Await ends wait's context and returns ErrBusy. Only this reader leaves, so those that share its fetch stay.
+// QueueTimeout, Await ends wait's context and returns ErrBusy. Readers that share its fetch go on waiting.
 func (r *Request) Await(ctx context.Context, wait func(context.Context) error) error {
 	if r.HasBegun() {
 		return wait(ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(max(Patience-time.Duration(mono.Now()-r.asked.time), minPatience), func() {
+	timer := time.AfterFunc(max(QueueTimeout-time.Duration(mono.Now()-r.asked.time), minQueueWait), func() {
 		if r.refuse() {
 			cancel(ErrBusy)
 		}

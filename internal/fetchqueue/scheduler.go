@@ -98,7 +98,7 @@ type BrokerStatus struct {
 	Waiting  int           // So many fetches wait.
 	Age      time.Duration // The fetch that is first in its user's queue has waited for up to so long.
 	Refusals int64         // So many searches were refused while they waited here, whatever the obstacle was.
-	// LimitsReaders means that the broker itself has lately caused a refusal, or keeps a client waiting for Patience.
+	// LimitsReaders means that the broker itself has lately caused a refusal, or keeps a client waiting for QueueTimeout.
 	LimitsReaders bool
 }
 
@@ -130,7 +130,7 @@ func (c *core) status(b *broker, now int64) BrokerStatus {
 			age = max(age, time.Duration(now-q.tickets[0].queuedAt))
 		}
 		status.Age = max(status.Age, age)
-		if f.class <= long && age >= Patience && c.waitsForBroker(f, now) {
+		if f.class <= long && age >= QueueTimeout && c.waitsForBroker(f, now) {
 			status.LimitsReaders = true
 		}
 	}

@@ -67,10 +67,10 @@ func TestOnlyASearchThatHasNotBegunIsRefused(t *testing.T) {
 				if err := ticket.Start(ctx, Fetch{Broker: broker}); err != nil {
 					return err
 				}
-				time.Sleep(2 * Patience)
+				time.Sleep(2 * QueueTimeout)
 				return ctx.Err()
 			})
-			if !errors.Is(err, want) || err != nil && time.Since(began) != Patience {
+			if !errors.Is(err, want) || err != nil && time.Since(began) != QueueTimeout {
 				t.Errorf("broker %s: %v after %v", broker, err, time.Since(began))
 			}
 		}
@@ -90,8 +90,8 @@ func TestFetchesThatEndOweNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, reached := New(), map[Obstacle]int{}
 		s.SetLimits(Limits{Permits: 4, BytesPerSecond: 1 << 10, Reached: func(limit Obstacle) { reached[limit]++ }})
-		start := func(patience time.Duration) (*Ticket, time.Duration) {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+		start := func(timeout time.Duration) (*Ticket, time.Duration) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			began, ticket := time.Now(), ticketOf(s, s.NewRequest(user("u")))
 			_ = ticket.Start(ctx, Fetch{Broker: "a"})

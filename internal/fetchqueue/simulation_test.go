@@ -165,7 +165,7 @@ func (s *simulation) ask(r simReader) *simReader {
 	r.request = &Request{user: sched.User{Name: r.user}, class: r.class, expected: r.fetches, asked: s.core.newRank(s.now), begun: make(chan struct{})}
 	s.readAhead(&r)
 	if r.class == search {
-		s.after(Patience, func() {
+		s.after(QueueTimeout, func() {
 			if !s.core.refuse(r.request, s.now) {
 				s.readAhead(&r)
 			} else {
@@ -209,7 +209,7 @@ func (s *simulation) wantIdle() {
 	}
 }
 
-// The capacity is 32 searches a second. Each search either gets all its records soon after its patience, or none.
+// The capacity is 32 searches a second. Each search either gets all its records soon after the timeout, or none.
 func TestACrowdGetsTheCapacity(t *testing.T) {
 	for _, load := range []float64{2.5, 10} {
 		simulateEachBottleneck(t, func(s *simulation) {
@@ -218,7 +218,7 @@ func TestACrowdGetsTheCapacity(t *testing.T) {
 			s.runFor(time.Minute)
 			served, longest := s.served(*crowd)
 			_, lastingWait := s.served((*crowd)[len(*crowd)/2:])
-			if served < 32*seconds || longest > burstTime+time.Second/2 || lastingWait > Patience+time.Second {
+			if served < 32*seconds || longest > burstTime+time.Second/2 || lastingWait > QueueTimeout+time.Second {
 				s.t.Errorf("at %v times the capacity, %d searches are served, in up to %v, and later in %v", load, served, longest, lastingWait)
 			}
 			refused := slices.DeleteFunc(*crowd, func(r *simReader) bool { return r.done == r.fetches })
@@ -277,7 +277,7 @@ func TestABacklogOfSeveralUsersLetsOthersIn(t *testing.T) {
 		s.runFor(time.Second)
 		others := s.arrive(2, 5*time.Second, simReader{class: short})
 		s.runFor(10 * time.Second)
-		if served, longest := s.served(*others); served < len(*others) || longest > Patience {
+		if served, longest := s.served(*others); served < len(*others) || longest > QueueTimeout {
 			s.t.Errorf("%d of %d others are served, and one has taken %v", served, len(*others), longest)
 		}
 	})

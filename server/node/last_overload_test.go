@@ -55,9 +55,13 @@ func TestASlowBrokerRefusesRoomsAndIsNamed(t *testing.T) {
 		}
 		refused := 0
 		for i, k := range talks {
-			if f := k.next(); f.Op == "subbed" {
+			f := k.next()
+			if f.Op == "subbed" {
 				wantMessages(t, "a room", k.backlog(fmt.Sprint("/t/room", i)), 1, 1)
-			} else if refused++; f.Code != "unavailable" || f.RetryMS == 0 {
+				continue
+			}
+			refused++
+			if f.Code != "unavailable" || f.RetryMS == 0 {
 				t.Errorf("room %d has got %+v", i, f)
 			}
 		}

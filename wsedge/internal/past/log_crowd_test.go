@@ -14,7 +14,7 @@ import (
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
 
-// A search, a later one and a resume wait for the same fetch. Only the first runs out of patience.
+// A search, a later one and a resume wait for the same fetch. Only the first times out.
 func TestARefusalFailsNoOtherReaderOfTheFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, topic := newIndexedRoom(t, 5000, 1)
@@ -39,7 +39,7 @@ func TestARefusalFailsNoOtherReaderOfTheFetch(t *testing.T) {
 		}
 		began := time.Now()
 		_, oe := r.svc.Locate(t.Context(), &protocol.Op{Subject: *keySubject(7), Last: 1})
-		if oe == nil || oe.Code != protocol.CodeUnavailable || oe.Retry == 0 || time.Since(began) != fetchqueue.Patience {
+		if oe == nil || oe.Code != protocol.CodeUnavailable || oe.Retry == 0 || time.Since(began) != fetchqueue.QueueTimeout {
 			t.Errorf("after %v the first search has got %v", time.Since(began), oe)
 		}
 		others.Wait()
