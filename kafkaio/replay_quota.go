@@ -18,7 +18,8 @@ const (
 
 // A fetchPacer spaces the replays' fetches from one broker after it has throttled one of them. Replays share Kafka's
 // quota with the live feed, which the broker throttles too while the quota is exceeded. So a throttle pauses all
-// replays. They go on at half the rate that the broker has lately served, and that rate doubles each minute.
+// replays. They go on at half the rate that the broker has lately served, but only when some of that has left its
+// average. That rate doubles each minute.
 //
 // A throttle does not say whether the quota is of bytes or of request time, so a fetch must be within only one of the
 // two rates, of fetches and of bytes. If the other one matters, the next throttle comes soon, and corrects that.
@@ -103,8 +104,29 @@ func (p *fetchPacer) answered(f pacedFetch, bytes int, throttle time.Duration) {
 		}
 		p.fetches.perSecond = max(minFetchRate, float64(fetches)/quotaSeconds/2)
 		p.bytes.perSecond = max(1, float64(bytes)/quotaSeconds/2)
+		p.fetches.next = now.Add(p.untilRelief(fetches, bytes))
 	}
 	if end := now.Add(throttle); end.After(p.pauseEnd) {
-		p.pauseEnd, p.latest, p.fetches.next, p.bytes.next = end, end, end, end
+		p.pauseEnd, p.latest = end, end
+		if end.After(p.fetches.next) {
+			p.fetches.next = end
+		}
+		p.bytes.next = p.fetches.next
 	}
+}
+
+// untilRelief returns how long it takes until a tenth of the served fetches and bytes have left Kafka's average. A
+// burst can use up the quota of ten seconds in one. Until it has left, even slow replays would take the little that the
+// feed needs. The caller holds mu.
+func (p *fetchPacer) untilRelief(fetches, bytes int64) time.Duration {
+	now := mono.Milliseconds()
+	var gone servedSecond
+	second := now/1000 - quotaSeconds
+	for second < now/1000 && (gone.fetches < fetches/10 || gone.bytes < bytes/10) {
+		second++
+		if count := p.served[uint64(second)%quotaSeconds]; count.second == second {
+			gone.fetches, gone.bytes = gone.fetches+count.fetches, gone.bytes+count.bytes
+		}
+	}
+	return time.Duration((second+quotaSeconds)*1000-now) * time.Millisecond
 }

@@ -132,6 +132,7 @@ func TestPacerCountsFetchesOrBytes(t *testing.T) {
 				for range c.served {
 					p.answered(pacedFetch{maxBytes: large}, c.servedSize, 0)
 				}
+				time.Sleep((quotaSeconds - 1) * time.Second) // What was served leaves Kafka's average during the throttle.
 				p.answered(pacedFetch{}, 0, time.Second)
 				ctx, cancel := context.WithTimeout(t.Context(), (1+seconds)*time.Second)
 				defer cancel()
@@ -146,6 +147,33 @@ func TestPacerCountsFetchesOrBytes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A burst has used up the quota of ten seconds. Until it leaves Kafka's average, the feed needs all that is left.
+func TestPacerWaitsUntilABurstHasLeftTheAverage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const burst = 2200
+		p := newPacedBroker()
+		for range burst {
+			p.answered(pacedFetch{}, 1000, 0)
+		}
+		p.answered(pacedFetch{}, 0, 100*time.Millisecond)
+		fetchesIn := func(d time.Duration) (n int) {
+			ctx, cancel := context.WithTimeout(t.Context(), d)
+			defer cancel()
+			for f, err := p.wait(ctx, 1000); err == nil; f, err = p.wait(ctx, 1000) {
+				p.answered(f, 1000, 0)
+				n++
+			}
+			return n
+		}
+		if n := fetchesIn((quotaSeconds - 1) * time.Second); n != (quotaSeconds-1)*minFetchRate {
+			t.Errorf("%d fetches while Kafka counts the burst", n)
+		}
+		if n := fetchesIn(3 * time.Second); n < burst/quotaSeconds*9/10 {
+			t.Errorf("%d fetches afterwards", n)
+		}
+	})
 }
 
 // Scans and small fetches together want far more than a quota of bytes or of requests allows, and the mix changes. The

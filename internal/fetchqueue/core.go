@@ -56,6 +56,10 @@ type broker struct {
 	pauseEnds   int64
 	flows       [classes]flow
 
+	// admitted counts each user's searches that have yet to begin: see admission.go.
+	admitted     map[sched.User]int
+	isOverloaded bool
+
 	refusals  int64
 	refusedAt int64 // A search was last refused then while it waited for the broker itself.
 }
@@ -65,7 +69,7 @@ func newCore() core { return core{brokers: map[string]*broker{}} }
 func (c *core) broker(addr string) *broker {
 	b := c.brokers[addr]
 	if b == nil {
-		b = &broker{addr: addr, width: width{size: FirstWidth}, userPermits: map[sched.User]int{}}
+		b = &broker{addr: addr, width: width{size: FirstWidth}, userPermits: map[sched.User]int{}, admitted: map[sched.User]int{}}
 		for i := range classes {
 			b.flows[i] = flow{broker: b, class: i, lastBytes: map[bool]int{}, users: map[sched.User]*userQueue{}}
 		}
@@ -228,6 +232,7 @@ func (c *core) startNext(now int64) *Ticket {
 		if pace := next.tickets[0].fetch.Pace; pace != nil {
 			if pause := pace(); pause > 0 {
 				best.broker.pauseEnds = now + int64(pause)
+				best.broker.isOverloaded = best.broker.isOverloaded || pause >= longPause
 				continue
 			}
 		}
@@ -355,11 +360,16 @@ func (c *core) refuse(r *Request, now int64) bool {
 		r.begin(r.asked.time, now)
 		return false
 	default:
-		f.broker.refusals++
-		if c.waitsForBroker(f, now) {
-			f.broker.refusedAt = now
-		}
+		f.broker.isOverloaded = true
+		c.countRefusal(f, now)
 	}
 	r.isRefused = true
 	return true
+}
+
+func (c *core) countRefusal(f *flow, now int64) {
+	f.broker.refusals++
+	if c.waitsForBroker(f, now) {
+		f.broker.refusedAt = now
+	}
 }

@@ -20,8 +20,8 @@
 //     [userBurst] of requests. At each broker, a user holds at most half of the permits.
 //
 // A search that has no fetch after [QueueTimeout] is refused, before it has cost Kafka much: see [Request.Await], and
-// [burst] for the exception. The queues have no limit of their own, because each waiting fetch belongs to a replay or
-// an op, which the edge limits.
+// [burst] for the exception. While such an overload lasts, most searches are refused at once: see [Request.Admit]. The
+// queues have no other limit, because each waiting fetch belongs to a replay or an op, which the edge limits.
 //
 // # The width
 //

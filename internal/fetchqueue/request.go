@@ -41,6 +41,8 @@ type Request struct {
 	rankTime  int64 // This is the time of the rank with which the first fetch has started. Later ones keep it.
 	waitsIn   *flow // The request has last waited there. It is nil before that.
 	isRefused bool
+	// admittedAt is the broker that has admitted the search. It is nil once the search has begun.
+	admittedAt *broker
 }
 
 // NewRequest returns the request of a reader that waits for as long as it takes, such as a resume.
@@ -85,6 +87,7 @@ func (r *Request) Waited() time.Duration { return time.Duration(r.waited.Load())
 // begin records the start of a fetch. The caller holds Scheduler.mu.
 func (r *Request) begin(rankTime, now int64) {
 	if !r.hasBegun.Swap(true) {
+		r.leave()
 		r.rankTime = rankTime
 		r.waited.Store(now - r.asked.time)
 		close(r.begun)

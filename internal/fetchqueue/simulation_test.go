@@ -163,6 +163,10 @@ func (s *simulation) ask(r simReader) *simReader {
 	r.asked, r.broker, r.user = s.now, cmp.Or(r.broker, "a"), cmp.Or(r.user, fmt.Sprint(s.random.Int64()))
 	r.fetches, r.bytes, r.ahead = cmp.Or(r.fetches, 20), cmp.Or(r.bytes, minCost), cmp.Or(r.ahead, 16)
 	r.request = &Request{user: sched.User{Name: r.user}, class: r.class, expected: r.fetches, asked: s.core.newRank(s.now), begun: make(chan struct{})}
+	if r.class == search && !s.core.admit(r.request, []string{r.broker}, s.now) {
+		r.isRefused, r.ended = true, s.now
+		return &r
+	}
 	s.readAhead(&r)
 	if r.class == search {
 		s.after(QueueTimeout, func() {
@@ -170,6 +174,7 @@ func (s *simulation) ask(r simReader) *simReader {
 				s.readAhead(&r)
 			} else {
 				s.core.end(r.tickets[0], s.now)
+				r.request.leave()
 				r.isRefused, r.ended = true, s.now
 			}
 		})
@@ -204,7 +209,7 @@ func (s *simulation) served(readers []*simReader) (n int, longest time.Duration)
 
 func (s *simulation) wantIdle() {
 	c := &s.core
-	if len(c.active) > 0 || c.permits != 0 || c.longPermits != 0 || c.longWaiting != 0 || len(c.brokers["a"].userPermits) > 0 {
+	if len(c.active) > 0 || c.permits != 0 || c.longPermits != 0 || c.longWaiting != 0 || len(c.brokers["a"].userPermits)+len(c.brokers["a"].admitted) > 0 {
 		s.t.Errorf("%d flows and %d permits are left", len(c.active), c.permits)
 	}
 }
@@ -232,6 +237,34 @@ func TestACrowdGetsTheCapacity(t *testing.T) {
 			s.wantIdle()
 		})
 	}
+}
+
+// Once searches have timed out, those beyond the capacity cost no lookup, and the others no longer wait for the timeout.
+func TestALastingOverloadIsRefusedAtOnce(t *testing.T) {
+	simulateEachBottleneck(t, func(s *simulation) {
+		const seconds = 10
+		s.arrive(320, 3*seconds*time.Second, simReader{})
+		s.runFor(2 * seconds * time.Second)
+		others := s.arrive(4, seconds*time.Second, simReader{broker: "b"})
+		crowd := s.arrive(320, seconds*time.Second, simReader{})
+		s.runFor(time.Minute)
+		admitted := slices.DeleteFunc(*crowd, func(r *simReader) bool { return r.isRefused && r.ended == r.asked })
+		if served, longest := s.served(admitted); served < len(admitted) || served < 32*seconds/3 || longest >= QueueTimeout {
+			s.t.Errorf("%d of %d admitted searches are served, in up to %v", served, len(admitted), longest)
+		}
+		if served, _ := s.served(*others); served < len(*others) {
+			s.t.Errorf("%d of %d searches of another broker are served", served, len(*others))
+		}
+		var burst []*simReader
+		for range 200 {
+			burst = append(burst, s.ask(simReader{}))
+		}
+		s.runFor(time.Minute)
+		if served, _ := s.served(burst); served < len(burst) {
+			s.t.Errorf("after the overload, %d of %d searches are served", served, len(burst))
+		}
+		s.wantIdle()
+	})
 }
 
 // The capacity is 32 searches a second, so a burst of 200 is no reason to refuse any. Of a larger one, as many stay.

@@ -161,7 +161,7 @@ func (n *Node) buildBridge() error {
 	settings, registry, err := withDecoding(cfg, n.kafkaID, bridge.Config{
 		Mappings: cfg.Mappings, MissingFormat: cfg.MissingFormat, Node: cfg.NodeID, Groups: cfg.Groups,
 		Cache: n.store, CacheTTL: cfg.CacheTTL, Encoder: n.encoder,
-		Offsets: n.offsets, TopicIDs: n.topics, Replayer: n.replayer, Producer: n.traces.Producer(n.producer),
+		Offsets: n.offsets, TopicIDs: n.topics, Leader: n.topics.Leader, Replayer: n.replayer, Producer: n.traces.Producer(n.producer),
 		Policies: n.producer, State: func(topic string) bool { return cfg.State.Match(topic, false) }, NoState: cfg.NoState,
 		Deciding:      cfg.Rules().Tables(),
 		TimeIndexFile: n.inDataDir("timeindex"), Failover: func() uint64 { return n.kafkaGate.Report().Binding.Failover },

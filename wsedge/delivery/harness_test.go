@@ -16,6 +16,7 @@ import (
 	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/internal/wait"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 	"github.com/tidewire/tidewire/wsedge/internal/flow"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -140,6 +141,8 @@ func (oneTopic) Follow(_ context.Context, _ bridge.TopicPartition, since bridge.
 func (oneTopic) BeforeMisplacedKeys(bridge.TopicPartition) (*bridge.Position, bool) {
 	return nil, false
 }
+
+func (oneTopic) Leader(bridge.TopicPartition) string { return fetchtest.Broker }
 
 func (oneTopic) Earlier(context.Context, bridge.TopicPartition, []byte, bridge.Position, int) (port.Earlier, error) {
 	return port.Earlier{Stops: true}, nil

@@ -62,6 +62,9 @@ func Unavailable(message string, err error) *Error {
 	if errors.Is(err, fetchqueue.ErrBusy) {
 		message = fetchqueue.ErrBusy.Error() + "; try again"
 	}
+	if errors.Is(err, fetchqueue.ErrFull) {
+		retry = fetchqueue.QueueTimeout
+	}
 	var ue *bridge.UnavailableError
 	if errors.As(err, &ue) && ue.RetryAfter > 0 {
 		retry = ue.RetryAfter

@@ -219,6 +219,9 @@ func (*Node) MissingTombstones(context.Context, port.TombstoneQuery) (bridge.Pos
 	return bridge.Position{}, errors.ErrUnsupported
 }
 
+// Leader names the only broker.
+func (*Node) Leader(bridge.TopicPartition) string { return fetchtest.Broker }
+
 // Earlier answers as a node without an index of keys.
 func (*Node) Earlier(_ context.Context, _ bridge.TopicPartition, _ []byte, at bridge.Position, _ int) (port.Earlier, error) {
 	if at.Seqno == 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/tidewire/tidewire/cache"
 	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/sched"
+	"github.com/tidewire/tidewire/wsedge/internal/fetchtest"
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol/native"
 )
@@ -60,6 +61,8 @@ func (oneTopic) Topic(name string) (bridge.TopicView, bool) {
 	return bridge.TopicView{Partitions: 1, Exposed: true}, name == "t"
 }
 func (oneTopic) Ready(context.Context, string) error { return nil }
+func (oneTopic) Leader(bridge.TopicPartition) string { return fetchtest.Broker }
+
 func (oneTopic) Earlier(context.Context, bridge.TopicPartition, []byte, bridge.Position, int) (port.Earlier, error) {
 	return port.Earlier{Stops: true}, nil
 }

@@ -23,6 +23,10 @@ const (
 // loadStored gives tails their next records from before the cache. Those that need a backfill try again until the
 // search stops waiting, and then stay stopped.
 func (s *keySearch) loadStored(ctx context.Context, tails []*keyTail) error {
+	if err := s.request.Admit(len(tails), func(i int) string { return s.svc.Backend.Leader(tails[i].tp()) }); err != nil {
+		return err
+	}
+	defer s.request.Leave()
 	atOnce := min(searchPartitions, 1+maxSearchReaders/int(s.svc.searches.Add(1)))
 	defer s.svc.searches.Add(-1)
 	for pause := minBackfillPause; ; pause = min(2*pause, maxBackfillPause) {

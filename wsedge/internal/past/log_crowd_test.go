@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/bridge"
+	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/wsedge/protocol"
 )
@@ -78,6 +79,52 @@ func TestRoomsBeyondTheCapacityAreRefusedInTime(t *testing.T) {
 			r.wantIdle()
 		})
 	}
+}
+
+// In a lasting overload, a room that will be refused must cost neither a lookup nor a wait.
+func TestRoomsOfALastingOverloadCostNoLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys, last, perSecond, seconds = 40_000, 20, 160, 20 // The broker serves 16 rooms a second.
+		r, topic := newIndexedRoom(t, keys, last)
+		topic.delay = func(bridge.Offset) time.Duration { return 100 * time.Millisecond }
+		counter := &lookupCounter{Backend: r.svc.Backend}
+		r.svc.Backend = counter
+		var rooms sync.WaitGroup
+		var served atomic.Int64
+		for i := range bridge.Offset(perSecond * seconds) {
+			isLate := i >= perSecond*seconds*3/4
+			if i == perSecond*seconds*3/4 {
+				counter.lookups.Store(0)
+			}
+			rooms.Go(func() {
+				began := time.Now()
+				_, oe := r.svc.Locate(t.Context(), &protocol.Op{Subject: *keySubject(i * 337 % keys), Last: last})
+				switch {
+				case !isLate:
+				case oe == nil:
+					served.Add(1)
+				case oe.Code != protocol.CodeUnavailable || oe.Retry != fetchqueue.QueueTimeout || time.Since(began) > 0:
+					t.Errorf("%v after %v, with a retry after %v", oe, time.Since(began), oe.Retry)
+				}
+			})
+			time.Sleep(time.Second / perSecond)
+		}
+		rooms.Wait()
+		if lookups := counter.lookups.Load(); served.Load() < 15*seconds/4 || lookups > served.Load()*2 {
+			t.Errorf("%d rooms have opened, with %d lookups", served.Load(), lookups)
+		}
+		r.wantIdle()
+	})
+}
+
+type lookupCounter struct {
+	Backend
+	lookups atomic.Int64
+}
+
+func (c *lookupCounter) Earlier(ctx context.Context, tp bridge.TopicPartition, key []byte, at bridge.Position, n int) (port.Earlier, error) {
+	c.lookups.Add(1)
+	return c.Backend.Earlier(ctx, tp, key, at, n)
 }
 
 // So many rooms wait that a scan would be cheaper than all their fetches. But it would take longer than any can wait.

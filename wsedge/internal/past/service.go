@@ -97,6 +97,8 @@ type Backend interface {
 	Candidates(ctx context.Context, tp bridge.TopicPartition, key []byte, isPrefix bool, at bridge.Position, from bridge.Offset) port.Candidates
 	// Earlier returns the last n candidates of a key at or before a position. An error is a *bridge.UnavailableError.
 	Earlier(ctx context.Context, tp bridge.TopicPartition, key []byte, at bridge.Position, n int) (port.Earlier, error)
+	// Leader returns the address of the broker that has a partition's records. It is empty if that is not known.
+	Leader(tp bridge.TopicPartition) string
 	// State finds the newest record of each key that a query selects, without reading them.
 	State(ctx context.Context, q bridge.StateQuery) (*bridge.State, error)
 	Pager

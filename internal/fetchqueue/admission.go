@@ -1,0 +1,79 @@
+package fetchqueue
+
+import (
+	"fmt"
+	"time"
+)
+
+// Before its first fetch, a search asks the index of keys and Kafka where its records are. At ten times the capacity,
+// those lookups would take most of the node's CPU or of its quota, for searches that then time out. So an overloaded
+// broker admits only enough searches to stay busy, and the others are refused before their lookups.
+//
+// A broker is overloaded from a search's timeout, or a long pause, until no admitted search waits any more. So the
+// limit never leaves a broker idle.
+
+const (
+	// An overloaded broker admits the searches of maxAdmittedUsers at a time, and userBurst for each of them.
+	maxAdmittedUsers = MaxWidth
+	// longPause is the shortest pause of a quota that counts as an overload. Shorter ones only space the fetches.
+	longPause = 500 * time.Millisecond
+)
+
+// ErrFull refuses a search at once. Its client should stay away for QueueTimeout, as long as it would have waited.
+var ErrFull = fmt.Errorf("%w", ErrBusy)
+
+// Admit lets a search make its lookups in some partitions, unless all their leaders are overloaded. Then it returns
+// ErrFull. The search counts against the limit until its first fetch, or until it calls Leave.
+func (r *Request) Admit(partitions int, leader func(i int) string) error {
+	if r.HasBegun() {
+		return nil
+	}
+	brokers := make([]string, partitions)
+	for i := range brokers {
+		brokers[i] = leader(i)
+	}
+	isAdmitted := false
+	r.scheduler.update(func(c *core, now int64) { isAdmitted = c.admit(r, brokers, now) })
+	if !isAdmitted {
+		return ErrFull
+	}
+	return nil
+}
+
+// Leave ends what Admit has begun.
+func (r *Request) Leave() {
+	if !r.HasBegun() {
+		r.scheduler.update(func(*core, int64) { r.leave() })
+	}
+}
+
+func (c *core) admit(r *Request, brokers []string, now int64) bool {
+	if r.HasBegun() || r.admittedAt != nil || len(brokers) == 0 {
+		return true
+	}
+	for _, addr := range brokers {
+		b := c.broker(addr)
+		b.isOverloaded = b.isOverloaded && len(b.admitted) > 0
+		own := b.admitted[r.user]
+		if !b.isOverloaded || own == 0 && len(b.admitted) < maxAdmittedUsers || 0 < own && own < userBurst {
+			b.admitted[r.user]++
+			r.admittedAt = b
+			return true
+		}
+	}
+	c.countRefusal(&c.broker(brokers[0]).flows[search], now)
+	return false
+}
+
+// leave ends the request's admission, if it has one. The caller holds Scheduler.mu.
+func (r *Request) leave() {
+	b := r.admittedAt
+	if b == nil {
+		return
+	}
+	r.admittedAt = nil
+	b.admitted[r.user]--
+	if b.admitted[r.user] == 0 {
+		delete(b.admitted, r.user)
+	}
+}
