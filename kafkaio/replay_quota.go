@@ -14,12 +14,18 @@ const (
 	// minFetchRate keeps replays going after a throttle that they have not caused, as when the feed catches up, and
 	// after a large fetch at a low rate.
 	minFetchRate = 1.0
+	// After a throttle, replays go on at throttledShare of their rate. That doubles within growthTime, and ever faster
+	// after it. So they stay just below a lasting quota for most of the time, and soon notice that it has been lifted.
+	throttledShare = 0.75
+	growthTime     = 90 * time.Second
+	// reliefMargin allows for Kafka's seconds, which begin at other moments than the pacer's.
+	reliefMargin = 2 * time.Second
 )
 
 // A fetchPacer spaces the replays' fetches from one broker after it has throttled one of them. Replays share Kafka's
 // quota with the live feed, which the broker throttles too while the quota is exceeded. So a throttle pauses all
-// replays. They go on at half the rate that the broker has lately served, but only when some of that has left its
-// average. That rate doubles each minute.
+// replays. They go on below the rate that the broker has lately served, but only when some of that has left its
+// average. That limit then grows again.
 //
 // A throttle does not say whether the quota is of bytes or of request time, so a fetch must be within only one of the
 // two rates, of fetches and of bytes. If the other one matters, the next throttle comes soon, and corrects that.
@@ -27,6 +33,7 @@ type fetchPacer struct {
 	mu       sync.Mutex
 	served   [quotaSeconds]servedSecond
 	pauseEnd time.Time // The last throttle ends then.
+	reliefAt time.Time // What has caused that throttle begins to leave Kafka's average then.
 	latest   time.Time // The next fetch may start then, whatever the rates say.
 	// Each fetch counts towards both rates. If it counted only towards the cheaper one, a mix would exceed both.
 	fetches, bytes pacedRate
@@ -39,7 +46,7 @@ type pacedRate struct {
 	next      time.Time // The rate allows the next fetch then.
 }
 
-// charge counts an amount, of which it allows twice as much for each minute since pauseEnd.
+// charge counts an amount, of which it allows more with the time since pauseEnd.
 func (r *pacedRate) charge(amount int, now, pauseEnd time.Time) {
 	if r.perSecond == 0 {
 		return
@@ -47,7 +54,8 @@ func (r *pacedRate) charge(amount int, now, pauseEnd time.Time) {
 	if r.next.Before(now) {
 		r.next = now
 	}
-	rate := r.perSecond * math.Exp2(max(0, now.Sub(pauseEnd).Minutes()))
+	growth := max(0, float64(now.Sub(pauseEnd))/float64(growthTime))
+	rate := r.perSecond * math.Exp2(growth*growth)
 	r.next = r.next.Add(time.Duration(float64(amount) / rate * float64(time.Second)))
 }
 
@@ -94,24 +102,24 @@ func (p *fetchPacer) answered(f pacedFetch, bytes int, throttle time.Duration) {
 		}
 		return
 	}
-	// Fetches that were already under way report the same excess, so they only extend the pause.
-	if !now.Before(p.pauseEnd) {
+	// Until the relief, further throttles report the same excess, so they only extend the pause.
+	if !now.Before(p.pauseEnd) && now.After(p.reliefAt.Add(reliefMargin)) {
 		var fetches, bytes int64
 		for _, count := range p.served {
 			if second-count.second < quotaSeconds {
 				fetches, bytes = fetches+count.fetches, bytes+count.bytes
 			}
 		}
-		p.fetches.perSecond = max(minFetchRate, float64(fetches)/quotaSeconds/2)
-		p.bytes.perSecond = max(1, float64(bytes)/quotaSeconds/2)
-		p.fetches.next = now.Add(p.untilRelief(fetches, bytes))
+		p.fetches.perSecond = max(minFetchRate, float64(fetches)/quotaSeconds*throttledShare)
+		p.bytes.perSecond = max(1, float64(bytes)/quotaSeconds*throttledShare)
+		p.reliefAt = now.Add(p.untilRelief(fetches, bytes))
 	}
 	if end := now.Add(throttle); end.After(p.pauseEnd) {
 		p.pauseEnd, p.latest = end, end
-		if end.After(p.fetches.next) {
-			p.fetches.next = end
+		if p.reliefAt.After(end) {
+			end = p.reliefAt
 		}
-		p.bytes.next = p.fetches.next
+		p.fetches.next, p.bytes.next = end, end
 	}
 }
 

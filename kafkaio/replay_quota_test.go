@@ -85,7 +85,7 @@ func TestReplaysLeaveTheQuotaToTheFeed(t *testing.T) {
 			return exceeded, total - before
 		}
 		observe(15)
-		if exceeded, fetches := observe(300); exceeded > 3000/20 || fetches < 300*perSecond/2 {
+		if exceeded, fetches := observe(300); exceeded > 3000/20 || fetches < 300*perSecond*7/10 {
 			t.Errorf("the quota was exceeded in %d of 3,000 samples, and served %d of %d fetches", exceeded, fetches, 300*perSecond)
 		}
 		quota.mu.Lock()
@@ -116,14 +116,14 @@ func (p *pacedBroker) wait(ctx context.Context, maxBytes int) (f pacedFetch, err
 	return f, err
 }
 
-// After a throttle, fetches go on at half of what was served: by their number or by their bytes, whichever allows more.
+// After a throttle, fetches go on at three quarters of what was served: by their number or by their bytes, whichever allows more.
 func TestPacerCountsFetchesOrBytes(t *testing.T) {
 	const large, small, seconds = 1 << 20, 16 << 10, 5
 	for name, c := range map[string]struct{ served, servedSize, size, maxBytes, perSecond int }{
-		"small ones after a scan":  {44, large, small, 1, 2 * large / small},
-		"a scan after a scan":      {44, large, large, large, 2},
-		"large batches":            {44, large, large, 1, 2},
-		"small ones after others":  {2200, small, small, 1, 100},
+		"small ones after a scan":  {44, large, small, 1, 3 * large / small},
+		"a scan after a scan":      {44, large, large, large, 3},
+		"large batches":            {44, large, large, 1, 3},
+		"small ones after others":  {2200, small, small, 1, 150},
 		"after the feed's backlog": {0, 0, small, 1, minFetchRate},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -170,7 +170,9 @@ func TestPacerWaitsUntilABurstHasLeftTheAverage(t *testing.T) {
 		if n := fetchesIn((quotaSeconds - 1) * time.Second); n != (quotaSeconds-1)*minFetchRate {
 			t.Errorf("%d fetches while Kafka counts the burst", n)
 		}
-		if n := fetchesIn(3 * time.Second); n < burst/quotaSeconds*9/10 {
+		time.Sleep(time.Second)
+		p.answered(pacedFetch{}, 0, 100*time.Millisecond) // Kafka's second has begun later, so it still counts the burst.
+		if n := fetchesIn(3 * time.Second); n < 2*burst/quotaSeconds {
 			t.Errorf("%d fetches afterwards", n)
 		}
 	})

@@ -3,19 +3,21 @@ package fetchqueue
 import (
 	"fmt"
 	"time"
+
+	"github.com/tidewire/tidewire/internal/sched"
 )
 
 // Before its first fetch, a search asks the index of keys and Kafka where its records are. At ten times the capacity,
 // those lookups would take most of the node's CPU or of its quota, for searches that then time out. So an overloaded
 // broker admits only enough searches to stay busy, and the others are refused before their lookups.
 //
-// A broker is overloaded from a search's timeout, or a long pause, until no admitted search waits any more. So the
-// limit never leaves a broker idle.
+// A broker is overloaded from a search's timeout until no admitted search waits any more. So the limit never leaves a
+// broker idle. During a long pause for its quota it admits a single search, because lookups count towards the quota.
 
 const (
 	// An overloaded broker admits the searches of maxAdmittedUsers at a time, and userBurst for each of them.
 	maxAdmittedUsers = MaxWidth
-	// longPause is the shortest pause of a quota that counts as an overload. Shorter ones only space the fetches.
+	// longPause tells the pauses of an exhausted quota from those that only space the fetches.
 	longPause = 500 * time.Millisecond
 )
 
@@ -54,8 +56,7 @@ func (c *core) admit(r *Request, brokers []string, now int64) bool {
 	for _, addr := range brokers {
 		b := c.broker(addr)
 		b.isOverloaded = b.isOverloaded && len(b.admitted) > 0
-		own := b.admitted[r.user]
-		if !b.isOverloaded || own == 0 && len(b.admitted) < maxAdmittedUsers || 0 < own && own < userBurst {
+		if b.admits(r.user, now) {
 			b.admitted[r.user]++
 			r.admittedAt = b
 			return true
@@ -63,6 +64,18 @@ func (c *core) admit(r *Request, brokers []string, now int64) bool {
 	}
 	c.countRefusal(&c.broker(brokers[0]).flows[search], now)
 	return false
+}
+
+func (b *broker) admits(user sched.User, now int64) bool {
+	switch {
+	case b.isPauseLong && now < b.pauseEnds:
+		return len(b.admitted) == 0
+	case !b.isOverloaded:
+		return true
+	case b.admitted[user] == 0:
+		return len(b.admitted) < maxAdmittedUsers
+	}
+	return b.admitted[user] < userBurst
 }
 
 // leave ends the request's admission, if it has one. The caller holds Scheduler.mu.

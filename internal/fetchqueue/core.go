@@ -54,6 +54,7 @@ type broker struct {
 	// userPermits has those of each user. With one count for all brokers, a slow one could take all of a user's.
 	userPermits map[sched.User]int
 	pauseEnds   int64
+	isPauseLong bool
 	flows       [classes]flow
 
 	// admitted counts each user's searches that have yet to begin: see admission.go.
@@ -232,7 +233,7 @@ func (c *core) startNext(now int64) *Ticket {
 		if pace := next.tickets[0].fetch.Pace; pace != nil {
 			if pause := pace(); pause > 0 {
 				best.broker.pauseEnds = now + int64(pause)
-				best.broker.isOverloaded = best.broker.isOverloaded || pause >= longPause
+				best.broker.isPauseLong = pause >= longPause
 				continue
 			}
 		}
@@ -360,7 +361,8 @@ func (c *core) refuse(r *Request, now int64) bool {
 		r.begin(r.asked.time, now)
 		return false
 	default:
-		f.broker.isOverloaded = true
+		// The readers of a scan share its fetches, so the more of them wait, the more the broker serves.
+		f.broker.isOverloaded = f.broker.isOverloaded || f.class == search
 		c.countRefusal(f, now)
 	}
 	r.isRefused = true

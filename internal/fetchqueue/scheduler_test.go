@@ -115,3 +115,25 @@ func TestFetchesThatEndOweNothing(t *testing.T) {
 		}
 	})
 }
+
+// Lookups count towards an exhausted quota, so only one search waits for it. Those that can use another broker pass.
+func TestALongPauseAdmitsOneSearch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New()
+		admit := func(brokers ...string) error {
+			return s.NewSearch(user("anna"), 1).Admit(len(brokers), func(i int) string { return brokers[i] })
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), longPause/2)
+		defer cancel()
+		if s.NewInternalTicket().Start(ctx, Fetch{Broker: "paused", Pace: func() time.Duration { return longPause }}) == nil {
+			t.Fatal("a fetch has started during the pause")
+		}
+		if first, second, third := admit("paused"), admit("paused"), admit("paused", "free"); first != nil || !errors.Is(second, ErrBusy) || third != nil {
+			t.Errorf("the searches have got %v, %v and %v", first, second, third)
+		}
+		time.Sleep(longPause)
+		if err := admit("paused"); err != nil {
+			t.Errorf("after the pause: %v", err)
+		}
+	})
+}
