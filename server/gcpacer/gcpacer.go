@@ -2,7 +2,8 @@
 //
 // By default Go lets the heap grow by its live size between two collections, because the cost of a collection is
 // taken to grow with that size. But the cache's records hold no pointers, so they cost a collection almost nothing.
-// The pacer lowers GOGC until the slack is that of the heap outside the cache, plus a tenth of the cache. The memory
+// The pacer lowers GOGC until the slack is that of the heap outside the cache, plus a tenth of the cache. A node
+// that allocates more than that in a second gets more, so the pacer causes at most one collection a second. The memory
 // limit still applies.
 package gcpacer
 
@@ -13,12 +14,16 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"time"
 )
 
 const (
 	defaultPercent = 100 // This is Go's default for GOGC, and the highest that the pacer sets.
 	// The pacer does not lower the slack below minSlack, because that would save little and make collections frequent.
 	minSlack = 64 << 20
+	// The slack has room for what the process has allocated in the last period. Without that, collections would take
+	// a sixth of the highest rate of records.
+	period = time.Second
 )
 
 // Start adjusts GOGC after each collection, unless the operator has set that variable. cached returns the bytes of the
@@ -39,16 +44,25 @@ func Start(cached func() int64) (stop func()) {
 	}
 }
 
-// run follows the collections instead of a timer, because the live heap is known only for their moments. The cache
-// may have a very different size a second later, while it is being filled or packed.
-func run(ctx context.Context, cached func() int64) {
+// run reads the sizes after each collection, because the live heap is known only for that moment. The cache may have a
+// very different size a second later, while it is being filled or packed.
+func run(ctx context.Context, cachedNow func() int64) {
+	ticker := time.NewTicker(period)
+	defer ticker.Stop()
+	var live, cached, allocated int64
+	collected, total := nextCollection(), read(allocatedMetric)
 	for current := defaultPercent; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-nextCollection():
+		case <-collected:
+			collected = nextCollection()
+			live, cached = read(liveMetrics...), cachedNow()
+		case <-ticker.C:
+			allocated = read(allocatedMetric) - total
+			total += allocated
 		}
-		if next := percent(liveBytes(), cached()); next != current { // Each change briefly stops the world.
+		if next := percent(live, cached, allocated); next != current { // Each change briefly stops the world.
 			current = next
 			debug.SetGCPercent(next)
 		}
@@ -63,9 +77,17 @@ func nextCollection() <-chan struct{} {
 	return done
 }
 
-// liveBytes returns the size to which Go applies GOGC: the live heap, the stacks and the globals.
-func liveBytes() (sum int64) {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
+const allocatedMetric = "/gc/heap/allocs:bytes"
+
+// liveMetrics add up to the size to which Go applies GOGC: the live heap, the stacks and the globals.
+var liveMetrics = []string{"/gc/heap/live:bytes", "/gc/scan/stack:bytes", "/gc/scan/globals:bytes"}
+
+// read returns the sum of some of the runtime's metrics.
+func read(names ...string) (sum int64) {
+	samples := make([]metrics.Sample, len(names))
+	for i, name := range names {
+		samples[i].Name = name
+	}
 	metrics.Read(samples)
 	for _, s := range samples {
 		sum += int64(s.Value.Uint64())
@@ -73,9 +95,9 @@ func liveBytes() (sum int64) {
 	return sum
 }
 
-// percent returns GOGC for a live size, of which some bytes are cached records.
-func percent(live, cached int64) int {
+// percent returns GOGC for a live size, of which some bytes are cached records, and for a period's allocations.
+func percent(live, cached, allocated int64) int {
 	cached = min(cached, live) // The cache may have grown since the collection began.
-	slack := max(live-cached+cached/10, minSlack)
+	slack := max(live-cached+cached/10, minSlack, allocated)
 	return int(min(defaultPercent, 100*slack/max(1, live)))
 }

@@ -18,7 +18,7 @@ func TestTheSlackIsThatOfTheHeapOutsideTheCache(t *testing.T) {
 		{0, 0, 100}, {50 * mib, 30 * mib, 100}, {2000 * mib, 0, 100},
 		{1000 * mib, 1000 * mib, 10}, {1000 * mib, 5000 * mib, 10}, {2000 * mib, 1000 * mib, 55}, {200 * mib, 190 * mib, 32},
 	} {
-		if got := percent(tc.live, tc.cached); got != tc.want {
+		if got := percent(tc.live, tc.cached, 0); got != tc.want {
 			t.Errorf("%d live bytes, of which %d are cached: GOGC is %d, want %d", tc.live, tc.cached, got, tc.want)
 		}
 	}
@@ -54,6 +54,27 @@ func TestThePacerFollowsTheCache(t *testing.T) {
 	stop()
 	if gogc() != 100 {
 		t.Errorf("GOGC is %d after the pacer has stopped", gogc())
+	}
+	runtime.KeepAlive(cache)
+}
+
+var garbage []byte
+
+// The slack must also fall again without a collection, because a node that has become idle has none for minutes.
+func TestABusyNodeGetsMoreSlackWhileItIsBusy(t *testing.T) {
+	t.Setenv("GOGC", "")
+	cache := make([]byte, 256<<20)
+	defer Start(func() int64 { return int64(len(cache)) })()
+	collectUntil(t, "with a large cache", func() bool { return gogc() < 30 })
+	collectUntil(t, "while much is allocated", func() bool {
+		garbage = make([]byte, 32<<20)
+		garbage = nil
+		return gogc() == 100
+	})
+	for end := time.Now().Add(time.Minute); gogc() > 60; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("GOGC is %d while the process is idle", gogc())
+		}
 	}
 	runtime.KeepAlive(cache)
 }
