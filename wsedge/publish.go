@@ -62,9 +62,14 @@ func (s *session) publishOne(op *rights.Request) protocol.Message {
 	}
 	ctx, cancel := context.WithTimeout(s.srv.crew.Context, publish.Timeout)
 	defer cancel()
-	oe := s.recheckPublish(ctx, op)
+	oe := s.pubs.CheckFollows(op)
+	if oe == nil {
+		oe = s.recheckPublish(ctx, op)
+		if oe != nil {
+			s.srv.publisher.Count(publish.Refused)
+		}
+	}
 	if oe != nil {
-		s.srv.publisher.Count(publish.Refused)
 		s.auditOp(audit.Publish, op, oe)
 	} else {
 		var result protocol.Acked

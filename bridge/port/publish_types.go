@@ -27,6 +27,9 @@ type PublishRequest struct {
 	// Tried, if not nil, says when the client sent this Mid before without learning the outcome. It
 	// is not forwarded to the coordinator.
 	Tried *Attempts
+	// Expires is the time in unix milliseconds after which only a duplicate succeeds. It is 0 without a deadline, and
+	// is not forwarded to the coordinator.
+	Expires int64
 	// OverShare is set by nodes, not by their callers: unless the publish is a repeat, the coordinator
 	// must refuse it with ErrOverShare.
 	OverShare bool
@@ -63,6 +66,8 @@ var (
 	ErrTooLarge = errors.New("value is too large for the topic")
 	// ErrOverShare: the keys of the user take too much of the memory for states. Nothing was written.
 	ErrOverShare = errors.New("this user's keys take too much of the memory for states: delete keys, or ask the operator to raise TIDEWIRE_CACHE_BYTES")
+	// ErrExpired means that PublishRequest.Expires has passed.
+	ErrExpired = errors.New("the time in expires has passed by the node's clock; this attempt wrote nothing")
 	// ErrUncertain: nobody can find out whether an earlier attempt was written.
 	ErrUncertain = errors.New("an earlier attempt of this publish may have been written")
 )

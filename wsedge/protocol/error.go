@@ -24,6 +24,8 @@ const (
 	CodeNoState           = "no_state"
 	CodeLate              = "late"
 	CodeUncertain         = "uncertain"
+	CodeSkipped           = "skipped"
+	CodeExpired           = "expired"
 	CodeOtherUser         = "other_user"
 	// Other protocols only: Tidewire does not support the request.
 	CodeNotOffered = "not_offered"

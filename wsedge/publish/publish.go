@@ -28,8 +28,8 @@ type Backend interface {
 	// neither read nor write it.
 	Topic(name string) (t bridge.TopicView, ok bool)
 	// Publish writes a record to Kafka through the coordinator. Errors: bridge.ErrNotExposed,
-	// ErrTooLarge, ErrOverShare, *bridge.SchemaMismatchError, *bridge.SchemaError, *bridge.RejectedError,
-	// *bridge.UnavailableError.
+	// ErrTooLarge, ErrOverShare, port.ErrExpired, *bridge.SchemaMismatchError, *bridge.SchemaError,
+	// *bridge.RejectedError, *bridge.UnavailableError.
 	Publish(ctx context.Context, req bridge.PublishRequest) (bridge.PublishResult, error)
 	// UnappliedWrites returns nil if the node has applied the records of a key or prefix that it has acknowledged.
 	// Otherwise await waits for them, for at most a second, and reports whether the node has them.
@@ -168,7 +168,7 @@ func (d *Publisher) Publish(ctx context.Context, op *rights.Request) (bridge.Pub
 	result, err := d.Backend.Publish(ctx, bridge.PublishRequest{
 		User:  user,
 		Topic: op.Subject.Topic, Key: op.Subject.Key, Value: op.Value, Headers: op.Headers, Mid: op.Mid, Ack: op.Ack,
-		Tried: attemptsOf(op),
+		Tried: attemptsOf(op), Expires: op.Expires,
 	})
 	if err == nil {
 		outcome := ok
@@ -208,6 +208,8 @@ func ErrorOf(err error) *protocol.Error {
 		return &protocol.Error{Code: protocol.CodeLimit, Message: err.Error(), Retry: searching.RetryAfter}
 	case errors.Is(err, port.ErrUncertain):
 		return &protocol.Error{Code: protocol.CodeUncertain, Message: err.Error() + "; a retry does not help, and another mid may write it twice: look for it first"}
+	case errors.Is(err, port.ErrExpired):
+		return &protocol.Error{Code: protocol.CodeExpired, Message: err.Error()}
 	case isSchemaError(err):
 		return &protocol.Error{Code: protocol.CodeBadRequest, Message: err.Error()}
 	case errors.Is(err, bridge.ErrNotExposed):

@@ -29,6 +29,7 @@ type Queue struct {
 	bytes   int
 	closed  bool
 	pace    limiter.Rate
+	written lastWritten
 }
 
 const (
@@ -91,6 +92,9 @@ func (q *Queue) run(op *rights.Request) {
 		q.publisher.End(op)
 		q.answer(m)
 		q.mu.Lock()
+		if _, isWritten := m.(protocol.Acked); isWritten {
+			q.written.set(text, op.ID, mono.Now())
+		}
 		q.count--
 		q.bytes -= op.Size()
 		queued := q.waiting[text]
@@ -104,6 +108,21 @@ func (q *Queue) run(op *rights.Request) {
 		}
 		q.room.Signal()
 		q.mu.Unlock()
+	}
+}
+
+// CheckFollows refuses a publish whose turn has come, unless the one that it follows has been written.
+func (q *Queue) CheckFollows(op *rights.Request) *protocol.Error {
+	q.mu.Lock()
+	mayFollow := op.Follows == 0 || q.written.get(op.Text) == op.Follows
+	q.mu.Unlock()
+	if mayFollow {
+		return nil
+	}
+	q.publisher.Count(protocol.CodeSkipped)
+	return &protocol.Error{
+		Code:    protocol.CodeSkipped,
+		Message: "the publish that follows names is not the last that this connection has written to the subject; the record was not written, send it again after that one",
 	}
 }
 

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 )
 
 // A Matcher matches values against patterns. In a pattern, "$_" matches anything, even a missing field. Any other
@@ -26,6 +28,9 @@ func (m Matcher) Match(pattern, value any) error {
 	case string:
 		if p == "$_" {
 			return nil
+		}
+		if offset, isTime := strings.CutPrefix(p, "$about+"); isTime {
+			return matchTime(offset, value)
 		}
 		if strings.HasPrefix(p, "$") {
 			if value == nil {
@@ -49,6 +54,16 @@ func (m Matcher) Match(pattern, value any) error {
 		return fmt.Errorf("%.300s is not %.300s", text(value), text(pattern))
 	}
 	return nil
+}
+
+// matchTime matches a time in unix milliseconds that is within a minute of so many milliseconds from now.
+func matchTime(offset string, value any) error {
+	ms, err := strconv.ParseInt(offset, 10, 64)
+	got, _ := value.(float64)
+	if err == nil && time.Until(time.UnixMilli(int64(got)-ms)).Abs() > time.Minute {
+		return fmt.Errorf("%.300s is not about %d ms from now", text(value), ms)
+	}
+	return err
 }
 
 func (m Matcher) matchElements(pattern, value []any) error {

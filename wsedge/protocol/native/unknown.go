@@ -23,7 +23,7 @@ var opForms = [...]struct {
 	protocol.OpPing:  {strings.Fields("op id"), `{"op":"ping"}`},
 	protocol.OpSub:   {strings.Fields("op id subject history since last resume state limit order within next continues filter left conflate_ms"), `{"op":"sub","subject":"/topic/*","history":10,"filter":"total>5"}`},
 	protocol.OpUnsub: {strings.Fields("op id subject"), `{"op":"unsub","subject":"/topic/*"}`},
-	protocol.OpPub:   {strings.Fields("op id subject data text b64 headers mid ack edit sent tried"), `{"op":"pub","subject":"/topic/key","data":{"a":1}}`},
+	protocol.OpPub:   {strings.Fields("op id subject data text b64 headers mid ack edit sent tried expires follows"), `{"op":"pub","subject":"/topic/key","data":{"a":1}}`},
 	protocol.OpHold:  {strings.Fields("op id subject data text b64 previous"), `{"op":"hold","subject":"/topic/key","data":{"a":1}}`},
 }
 
@@ -39,7 +39,8 @@ func (f *opFields) usesAll(kind protocol.OpKind) bool {
 	case protocol.OpUnsub:
 		used += one(f.subject)
 	case protocol.OpPub:
-		used += one(f.subject) + one(f.data) + one(f.text) + one(f.b64) + one(f.headers) + one(f.mid) + one(f.ack) + one(f.edit) + one(f.sent) + one(f.tried)
+		used += one(f.subject) + one(f.data) + one(f.text) + one(f.b64) + one(f.headers) + one(f.mid) + one(f.ack) + one(f.edit) + one(f.sent) + one(f.tried) +
+			one(f.expires) + one(f.follows)
 	case protocol.OpHold:
 		used += one(f.subject) + one(f.data) + one(f.text) + one(f.b64) + one(f.previous)
 	}
