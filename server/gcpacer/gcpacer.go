@@ -3,8 +3,8 @@
 // By default Go lets the heap grow by its live size between two collections, because the cost of a collection is
 // taken to grow with that size. But the cache's records hold no pointers, so they cost a collection almost nothing.
 // The pacer lowers GOGC until the slack is that of the heap outside the cache, plus a tenth of the cache. A node
-// that allocates more than that in a second gets more, so the pacer causes at most one collection a second. The memory
-// limit still applies.
+// that keeps allocating more than that each second gets more, so the pacer causes about one collection a second at most.
+// The memory limit still applies.
 package gcpacer
 
 import (
@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"sync"
 	"time"
 )
@@ -21,9 +22,9 @@ const (
 	defaultPercent = 100 // This is Go's default for GOGC, and the highest that the pacer sets.
 	// The pacer does not lower the slack below minSlack, because that would save little and make collections frequent.
 	minSlack = 64 << 20
-	// The slack has room for what the process has allocated in the last period. Without that, collections would take
-	// a sixth of the highest rate of records.
-	period = time.Second
+	// The slack has room for what the process has allocated in each of the last periods. Without that, collections would
+	// take a sixth of the highest rate of records. A short burst gets none, because Go returns memory only slowly.
+	period, periods = time.Second, 5
 )
 
 // Start adjusts GOGC after each collection, unless the operator has set that variable. cached returns the bytes of the
@@ -49,7 +50,8 @@ func Start(cached func() int64) (stop func()) {
 func run(ctx context.Context, cachedNow func() int64) {
 	ticker := time.NewTicker(period)
 	defer ticker.Stop()
-	var live, cached, allocated int64
+	var live, cached int64
+	var allocated [periods]int64 // The newest is first.
 	collected, total := nextCollection(), read(allocatedMetric)
 	for current := defaultPercent; ; {
 		select {
@@ -59,10 +61,11 @@ func run(ctx context.Context, cachedNow func() int64) {
 			collected = nextCollection()
 			live, cached = read(liveMetrics...), cachedNow()
 		case <-ticker.C:
-			allocated = read(allocatedMetric) - total
-			total += allocated
+			copy(allocated[1:], allocated[:])
+			allocated[0] = read(allocatedMetric) - total
+			total += allocated[0]
 		}
-		if next := percent(live, cached, allocated); next != current { // Each change briefly stops the world.
+		if next := percent(live, cached, slices.Min(allocated[:])); next != current { // Each change briefly stops the world.
 			current = next
 			debug.SetGCPercent(next)
 		}
