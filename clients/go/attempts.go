@@ -18,6 +18,19 @@ func (c *clock) set(now int64) {
 	}
 }
 
+func (c *clock) now() int64 { return c.told + time.Since(c.at).Milliseconds() }
+
+// NodeTime returns the current time by the cluster's clock, which stamps the records that clients publish. isKnown is
+// false until the client has connected once.
+func (c *Client) NodeTime() (now time.Time, isKnown bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.clock.told == 0 {
+		return time.Time{}, false
+	}
+	return time.UnixMilli(c.clock.now()), true
+}
+
 // attempts has the times of the first and the last attempt of a publish that may have been written, in
 // unix milliseconds by the cluster's clock (see docs/protocol.md, "Retries"). The zero value says that
 // nothing was written.
@@ -27,7 +40,7 @@ func (a attempts) exist() bool { return a != attempts{} }
 
 // add notes an attempt, and returns the frame with its times.
 func (a *attempts) add(frame []byte, node clock) []byte {
-	sent := node.told + time.Since(node.at).Milliseconds()
+	sent := node.now()
 	frame = fmt.Appendf(slices.Clip(frame[:len(frame)-1]), `,"sent":%d`, sent)
 	if !a.exist() {
 		*a = attempts{sent, sent}

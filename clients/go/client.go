@@ -44,6 +44,7 @@ type Client struct {
 	user   identity // who is logged in, as far as is known
 	conn   *conn    // nil: no connection is ready for ops
 	node   string
+	clock  clock // This is that of the last node, also while there is no connection.
 	subs   map[*Subscription]struct{}
 	feeds  map[string]*feed           // by subject; they do not overlap
 	under  map[string]int             // by pattern: how many feeds it covers
@@ -59,7 +60,7 @@ type Client struct {
 	extra   []*Client
 	isExtra bool
 	// asyncQueues has the publishes of PublishAsync, and those of Publish behind them, by subject. The first of each
-	// is running.
+	// is running, and others may follow it: see pipeline.go.
 	asyncQueues map[string][]*publish
 	held        map[string]*heldKey // by subject
 	// nextBadRequest is when a subscription whose refusal counts as a bad request may next ask again.
@@ -266,6 +267,7 @@ func (c *Client) attach(n *conn) {
 	for _, f := range c.feeds {
 		f.start()
 	}
+	c.clock = n.clock
 	c.resendPublishes()
 	for _, k := range c.held {
 		k.send()

@@ -52,6 +52,7 @@ type conn struct {
 	elsewhere []string
 	login     login // the last token that was accepted
 	clock     clock
+	pipeline  pipeline
 	authed    bool // a token was accepted
 	// refused has a function for each op that was refused because it needs a token. Its argument
 	// says whether the server has accepted a token since.
@@ -178,6 +179,7 @@ func (n *conn) welcome(ctx context.Context) error {
 	}
 	n.node, n.session, n.maxFrame = w.Node, w.Session, w.MaxFrame
 	n.clock.set(w.Now)
+	n.pipeline = newPipeline(w.Pipelining)
 	const usual, longest = 25 * time.Second, 10 * time.Minute
 	heartbeat := usual
 	if w.HeartbeatMS > 0 {
@@ -538,6 +540,9 @@ func (n *conn) handle(frame []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n.clock.set(a.Now)
+	if a.Now > 0 {
+		c.clock = n.clock
+	}
 	if a.ID != 0 {
 		if call, ok := n.calls[a.ID]; ok {
 			delete(n.calls, a.ID)

@@ -15,7 +15,7 @@ type Pending struct {
 }
 
 // PublishAsync starts to publish a message and returns at once. Messages to one subject are written
-// in the order of the calls: each is sent after the one before it was acknowledged or refused. Each
+// in the order of the calls, although up to 16 of them are in flight at a time. Each
 // is repeated, as by Publish, until the client is closed. Errors: ErrQueueFull, ErrClosed, or that
 // the message is invalid.
 func (c *Client) PublishAsync(subject string, m Message) (*Pending, error) {
@@ -78,6 +78,9 @@ func (p *publish) dequeue() {
 	}
 	if len(queue) == 0 {
 		delete(p.c.asyncQueues, p.subject)
+		if n := p.c.conn; n != nil {
+			delete(n.pipeline.subjects, p.subject)
+		}
 	} else {
 		p.c.asyncQueues[p.subject] = queue
 		due = append(due, queue[0])

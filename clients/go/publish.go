@@ -108,6 +108,9 @@ func (m *Message) check() error {
 	return nil
 }
 
+// codeSkipped says that the publish before this one was not written. The application never sees it.
+const codeSkipped = "skipped"
+
 // publish is a running publish.
 type publish struct {
 	c       *Client
@@ -119,13 +122,19 @@ type publish struct {
 	result  chan publishResult // one slot, filled once
 
 	// Guarded by Client.mu.
-	isQueued bool  // It is in its subject's queue, of which only the first publish is sent.
-	sentOn   *conn // the connection on which it waits for an answer; nil: not sent
-	tried    attempts
-	before   attempts // the value of tried before the last attempt
-	author   identity
-	over     bool
-	timer    *time.Timer
+	isQueued bool  // It is in its subject's queue: see pipeline.go.
+	sentOn   *conn // the connection on which it waits for an answer or a retry; nil: not sent
+	// inFlightOn is sentOn until the attempt has its answer.
+	inFlightOn *conn
+	sentAt     time.Time
+	// precedesError means that a publish of the queue has got an error since this attempt was sent.
+	precedesError bool
+
+	tried  attempts
+	before attempts // the value of tried before the last attempt
+	author identity
+	over   bool
+	timer  *time.Timer
 }
 
 type publishResult struct {
@@ -210,9 +219,17 @@ func (p *publish) begin(ctx context.Context, subject string, m Message) error {
 // one. mu is held.
 func (p *publish) send() {
 	n := p.c.conn
-	if n == nil || n.closed || p.over || p.sentOn == n || p.isQueued && p.c.asyncQueues[p.subject][0] != p {
+	if n == nil || n.closed || p.over {
 		return
 	}
+	if p.sentOn != n && (!p.isQueued || p.c.asyncQueues[p.subject][0] == p) {
+		p.sendOn(n, 0)
+	}
+	p.c.sendBehind(n, p.subject)
+}
+
+// sendOn makes an attempt. follows is the id of the publish that must be written before, or 0. mu is held.
+func (p *publish) sendOn(n *conn, follows int64) {
 	if !n.login.speaksFor(p.author) {
 		p.finish(Acked{}, &Error{Code: CodeOtherUser, Message: "the author of the publish is not logged in any more: use a client for each user"})
 		return
@@ -222,7 +239,13 @@ func (p *publish) send() {
 		return
 	}
 	p.before, p.sentOn = p.tried, n
-	n.sendFrame(p.id, p.tried.add(p.frame, n.clock), p.answered)
+	p.inFlightOn, p.sentAt, p.precedesError = n, time.Now(), false
+	n.pipeline.inFlight += len(p.frame)
+	frame := p.tried.add(p.frame, n.clock)
+	if follows != 0 {
+		frame = fmt.Appendf(frame[:len(frame)-1], `,"follows":%d}`, follows)
+	}
+	n.sendFrame(p.id, frame, p.answered)
 }
 
 // answered handles the answer. mu is held.
@@ -234,6 +257,10 @@ func (p *publish) answered(a *answer) {
 		p.tried = p.before
 	}
 	n := p.sentOn
+	p.endFlight()
+	if n != nil {
+		p.adaptPipeline(n, a.Op == "acked")
+	}
 	again := func() {
 		if p.sentOn == n { // not sent again on another connection in the meantime
 			p.sentOn = nil
@@ -243,6 +270,8 @@ func (p *publish) answered(a *answer) {
 	switch {
 	case a.Op == "acked":
 		p.finish(Acked{Partition: a.Partition, Offset: a.Offset, Position: a.Pos, Duplicate: a.Duplicate}, nil)
+	case a.Op == "error" && a.Code == codeSkipped:
+		again()
 	case a.Op == "error" && (a.RetryMS > 0 || a.Code == CodeUnavailable || a.Code == CodeRateLimited):
 		p.c.cfg.Log.Info("publish will be repeated", "mid", p.mid, "code", a.Code, "message", a.Message)
 		p.timer = time.AfterFunc(max(a.retry(), 50*time.Millisecond), func() {
@@ -267,6 +296,7 @@ func (p *publish) finish(acked Acked, err error) {
 	if p.timer != nil {
 		p.timer.Stop()
 	}
+	p.endFlight()
 	delete(p.c.pubs, p.id)
 	p.c.noteDrained()
 	<-p.c.slots

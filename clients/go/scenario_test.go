@@ -44,6 +44,9 @@ func TestScenarios(t *testing.T) {
 			if needsListPublish.Match(text) {
 				t.Skip("this client does not publish through a list")
 			}
+			if needsDeadline.Match(text) {
+				t.Skip("this client gives publishes no deadline")
+			}
 			play(t, string(text))
 		})
 	}
@@ -97,6 +100,7 @@ type scenario struct {
 var (
 	nodeName         = regexp.MustCompile(`(?m)^(n\d+) |\$addr:(n\d+)`)
 	needsStore       = regexp.MustCompile(`(?m)^client .*"store":`)
+	needsDeadline    = regexp.MustCompile(`(?m)^app pub .*"expires_ms":`)
 	needsListPublish = regexp.MustCompile(`(?m)^app pub .*"list":`)
 	// This client shares a sub, so it drops the word `shared`, and the lines for clients that do not.
 	forOthers = regexp.MustCompile(`(?m)^shared |^separate .*`)

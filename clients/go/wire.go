@@ -65,6 +65,7 @@ type answer struct {
 	HeartbeatMS int64  `json:"heartbeat_ms"`
 	MaxFrame    int64  `json:"max_frame_bytes"`
 	Auth        string `json:"auth"`
+	Pipelining  bool   `json:"pipelining"`
 	Now         int64  `json:"now"` // also in an error
 	// authed; nil if the node does not tell
 	User *string `json:"user"`
