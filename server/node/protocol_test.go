@@ -273,6 +273,7 @@ func TestProtocol(t *testing.T) {
 		{"MsgFields", 1, protocolMsgFields}, {"History", 4, protocolHistory}, {"HistoryOfSeveralPartitions", 3, protocolHistoryOfSeveralPartitions},
 		{"LiveOnceUnderLoad", 1, protocolLiveOnceUnderLoad}, {"Resume", 2, protocolResume}, {"ResumeNonsense", 2, protocolResumeNonsense},
 		{"Pub", 1, protocolPub}, {"PubRefused", 1, protocolPubRefused}, {"Mid", 1, protocolMid}, {"BytesRoundTrip", 1, protocolBytesRoundTrip},
+		{"Follows", 1, protocolFollows}, {"Expires", 1, protocolExpires},
 		{"HTTP", 1, protocolHTTP}, {"SSE", 2, protocolSSE}, {"PublishOverHTTP", 1, protocolPublishOverHTTP}, {"HistoryOverHTTP", 3, protocolHistoryOverHTTP},
 		{"Conflation", 1, protocolConflation}, {"Bye", 1, protocolBye},
 		{"BesideHalfOpenRequests", 1, func(t *testing.T, c *aCluster, topic string) {
@@ -306,7 +307,7 @@ func TestProtocolWelcome(t *testing.T) {
 			t.Errorf("session %q", session)
 		}
 		sessions[session] = true
-		for field, want := range map[string]any{"op": "welcome", "version": 1.0, "node": "n1", "heartbeat_ms": 1234.0, "max_frame_bytes": 4096.0, "auth": "none"} {
+		for field, want := range map[string]any{"op": "welcome", "version": 1.0, "node": "n1", "heartbeat_ms": 1234.0, "max_frame_bytes": 4096.0, "auth": "none", "pipelining": true} {
 			if w[field] != want {
 				t.Errorf("welcome: %s is %v, want %v", field, w[field], want)
 			}
