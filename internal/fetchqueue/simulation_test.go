@@ -267,6 +267,20 @@ func TestALastingOverloadIsRefusedAtOnce(t *testing.T) {
 	})
 }
 
+// One user alone overloads the broker. That one's searches are limited, and leave room for those of others.
+func TestOneUsersOverloadLeavesRoomForOthers(t *testing.T) {
+	simulateEachBottleneck(t, func(s *simulation) {
+		s.arrive(320, 30*time.Second, simReader{user: "flood"})
+		s.runFor(20 * time.Second)
+		others := s.arrive(4, 5*time.Second, simReader{})
+		s.runFor(8 * time.Second)
+		waiting := s.core.brokers["a"].admitted[user("flood")]
+		if served, _ := s.served(*others); served < len(*others) || waiting > userBurst {
+			s.t.Errorf("%d of %d others are served, and %d searches of the user wait", served, len(*others), waiting)
+		}
+	})
+}
+
 // The capacity is 32 searches a second, so a burst of 200 is no reason to refuse any. Of a larger one, as many stay.
 func TestABurstIsServedAsFarAsTimeAllows(t *testing.T) {
 	for _, size := range []int{200, 1000} {

@@ -11,7 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/server/config"
@@ -27,6 +29,45 @@ func newSlowRooms(t *testing.T, partitions int32, delay *atomic.Int64) *rooms {
 		return nil, nil, false
 	})
 	return &rooms{aKafka: &aKafka{brokers: fake.Brokers()}, fake: fake, producer: kafkatest.NewManualProducer(t, fake.Brokers()), partitions: partitions}
+}
+
+// While an overload lasts, most rooms are refused at once. The queue of a mapping's room is that of its topic's broker.
+func TestALastingOverloadIsRefusedAtOnceThroughAMapping(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		const crowd, perSecond = 300, 20
+		mapping, err := bridge.ParseMapping("made=t:all/${key}")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var delay atomic.Int64
+		r := newSlowRooms(t, 1, &delay)
+		c := startCluster(t, r.aKafka, 1, "t", func(cfg *config.Config) {
+			shortCache(cfg)
+			cfg.Mappings = []*bridge.Mapping{mapping}
+		})
+		for i := range crowd {
+			r.producer.Produce(r.record(fmt.Sprint("room", i), fmt.Sprintf(`{"n":1,"padding":%q}`, strings.Repeat("x", 60_000))))
+		}
+		c.waitIngested("t")
+		time.Sleep(time.Minute)
+		delay.Store(int64(4 * time.Second))
+		var talks []*talk
+		for i := range crowd {
+			talks = append(talks, dial(t, c.addr(0)))
+			talks[i].raw(fmt.Sprintf(`{"op":"sub","id":1,"subject":"/made/all/room%d","last":1}`, i*37%crowd))
+			time.Sleep(time.Second / perSecond)
+		}
+		atOnce := 0
+		for _, k := range talks[crowd/2:] {
+			if f := k.next(); f.Code == "unavailable" && int64(f.RetryMS) == fetchqueue.QueueTimeout.Milliseconds() {
+				atOnce++
+			}
+		}
+		if atOnce < 10 { // The limit is lifted whenever a batch of answers empties the queue.
+			t.Errorf("%d of the last %d rooms were refused at once", atOnce, crowd/2)
+		}
+	})
 }
 
 // More rooms open than a slow broker can serve. The operator sees the broker in the metrics and the status.
