@@ -114,6 +114,9 @@ func (f *opFields) review(op *protocol.Op, text []byte, err error) error {
 		return nil
 	}
 	known := opForms[op.Kind].fields
+	if f.isOtherProtocol {
+		known = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "expires" || name == "follows" })
+	}
 	unknown := unknownFields(text, known)
 	for _, u := range unknown {
 		if op.Kind != protocol.OpPing || hints.Instead(u.name, known) != "" { // A ping may have padding or a timestamp.

@@ -28,6 +28,20 @@ func TestUsesAllAgreesWithTheForms(t *testing.T) {
 	}
 }
 
+// Other protocols cannot use these fields, so they must neither delete a key nor be ignored in silence.
+func TestConditionsAreUnknownInOtherProtocols(t *testing.T) {
+	for _, field := range []string{`"expires":1797704762000`, `"follows":"anna"`} {
+		_, err := DecodePub([]byte(`{"subject":"/users/bob",` + field + `}`))
+		if err == nil {
+			t.Errorf("%s deletes the key", field)
+		}
+		op, err := DecodePub([]byte(`{"subject":"/users/bob","data":1,` + field + `}`))
+		if err != nil || len(op.Warnings.List()) != 1 {
+			t.Errorf("%s with a value has the warnings %q (%v)", field, op.Warnings.List(), err)
+		}
+	}
+}
+
 func TestWarningsAreBounded(t *testing.T) {
 	text := []byte(`{"op":"unsub","subject":"/a"`)
 	for i := range 100 {
