@@ -26,15 +26,20 @@ type Queue struct {
 	room    sync.Cond
 	waiting map[string][]*rights.Request // by subject; the first is under way
 	count   int
-	bytes   int
-	closed  bool
-	pace    limiter.Rate
-	written lastWritten
+	// followers is how many of count have Op.Follows.
+	followers int
+	bytes     int
+	closed    bool
+	pace      limiter.Rate
+	written   lastWritten
 }
 
 const (
 	maxWaiting      = 64
 	maxWaitingBytes = 4 << 20
+	// Publishes that follow another have a limit of their own, beyond which they are skipped. If they blocked the
+	// session's reader, a few busy subjects and a slow Kafka would delay all its other ops.
+	maxFollowers = 256
 )
 
 // NewQueue makes a session's Queue. publish is called for each publish when its turn has come, and
@@ -67,7 +72,12 @@ func (q *Queue) Add(op rights.Request) *protocol.Error {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for (q.count >= maxWaiting || q.bytes >= maxWaitingBytes) && !q.closed {
+	isFollower := op.Follows != 0
+	if isFollower && q.followers >= maxFollowers {
+		q.publisher.End(&op)
+		return q.skipped("too many publishes of this connection wait for earlier ones")
+	}
+	for (!isFollower && q.count-q.followers >= maxWaiting || q.bytes >= maxWaitingBytes) && !q.closed {
 		q.room.Wait()
 	}
 	if q.closed {
@@ -75,6 +85,9 @@ func (q *Queue) Add(op rights.Request) *protocol.Error {
 		return nil
 	}
 	q.count++
+	if isFollower {
+		q.followers++
+	}
 	q.bytes += op.Size()
 	before := q.waiting[op.Text]
 	q.waiting[op.Text] = append(before, &op)
@@ -96,6 +109,9 @@ func (q *Queue) run(op *rights.Request) {
 			q.written.set(text, op.ID, mono.Now())
 		}
 		q.count--
+		if op.Follows != 0 {
+			q.followers--
+		}
 		q.bytes -= op.Size()
 		queued := q.waiting[text]
 		queued[0] = nil
@@ -119,11 +135,12 @@ func (q *Queue) CheckFollows(op *rights.Request) *protocol.Error {
 	if mayFollow {
 		return nil
 	}
+	return q.skipped("follows does not name the last publish that this connection has written to the subject")
+}
+
+func (q *Queue) skipped(why string) *protocol.Error {
 	q.publisher.Count(protocol.CodeSkipped)
-	return &protocol.Error{
-		Code:    protocol.CodeSkipped,
-		Message: "the publish that follows names is not the last that this connection has written to the subject; the record was not written, send it again after that one",
-	}
+	return &protocol.Error{Code: protocol.CodeSkipped, Message: why + "; the record was not written, send it again when the earlier ones have ended"}
 }
 
 // IsBusy reports whether a publish has no answer yet. q may be nil.

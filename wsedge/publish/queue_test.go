@@ -95,3 +95,33 @@ func TestQueue(t *testing.T) {
 		}
 	})
 }
+
+// While Kafka stalls, followers never make the session's reader wait, and leave the room of other publishes to those.
+func TestFollowersBlockNoReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, stall := newPublisher(), make(chan struct{})
+		q := d.NewQueue(func(*rights.Request) protocol.Message { <-stall; return nil }, func(protocol.Message) {})
+		add := func(follows uint64) *protocol.Error {
+			return q.Add(rights.Request{Op: protocol.Op{Kind: protocol.OpPub, Text: "/t/k", Follows: follows}})
+		}
+		for round := range 2 {
+			for i := range maxFollowers + 10 {
+				if oe := add(1); (oe != nil) != (i >= maxFollowers) || oe != nil && oe.Code != protocol.CodeSkipped {
+					t.Fatalf("round %d: follower %d has got %v", round, i, oe)
+				}
+			}
+			for range maxWaiting {
+				if oe := add(0); oe != nil {
+					t.Fatal(oe)
+				}
+			}
+			for range maxFollowers + maxWaiting {
+				stall <- struct{}{}
+			}
+			q.AwaitIdle(t.Context())
+			if n := d.InFlight(); n != 0 {
+				t.Errorf("%d publishes still count as in flight", n)
+			}
+		}
+	})
+}
