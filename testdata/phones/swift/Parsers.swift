@@ -44,6 +44,8 @@ struct Parsers: RandomNumberGenerator {
         await Promises.keysWriteAtTheSameTime()
         try Stores.aNewNameOfTheOwnerHidesNoLoss()
         try Stores.aWipedStoreGetsItsOwnerBack()
+        await Publishes.theWindowFollowsTheLink()
+        try await Publishes.allSubjectsShareTheWindow()
         Lifecycles.randomEventsKeepTheRules()
         Lifecycles.aRollingRestartSpreadsClients()
         var random = Parsers()

@@ -57,7 +57,8 @@ build() {
   within "$out" swiftc "${strict[@]}" -module-name Tidewire -parse-as-library -enable-testing -emit-module -c -o Tidewire.o \
     "$root"/clients/swift/Sources/Tidewire/*.swift
   within "$out" swiftc "${strict[@]}" -I . -I "$here/system" -o driver "$here"/driver/*.swift Tidewire.o
-  within "$out" swiftc "${strict[@]}" -I . -parse-as-library -o parsers "$here"/{Lifecycles,Parsers,Promises,Stores}.swift Tidewire.o
+  within "$out" swiftc "${strict[@]}" -I . -parse-as-library -o parsers "$here"/{Lifecycles,Parsers,Promises,Publishes,Stores}.swift \
+    Tidewire.o
   within "$out" ./parsers
   within "$out" swiftc "${strict[@]}" -I . -parse-as-library -o example "$here/Example.swift" Tidewire.o
   # The screen of docs/phones.md.

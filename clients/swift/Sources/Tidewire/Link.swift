@@ -96,6 +96,8 @@ final class Link {
     private(set) var heardOn = Date()
     /// It exists from the node's `welcome` until the connection ends.
     private(set) var lateness: Lateness?
+    /// Each `welcome` replaces it, so a new connection sends one publish of each subject first.
+    private(set) var pipelining = Pipelining(isOffered: false, maxFrameBytes: 0)
 
     init(_ settings: Settings, _ account: Account, isPaused: Bool) {
         self.account = account
@@ -369,6 +371,7 @@ final class Link {
             for rider in self?.riders ?? [] { rider.latenessChanged() }
         }
         maxFrameBytes = Int(clamping: most)
+        pipelining = Pipelining(isOffered: op.flag("pipelining") == true, maxFrameBytes: maxFrameBytes)
         maxSilence = 2 * min(max(TimeInterval(heartbeat) / 1000, 1), 300)
         watch()
         if let token { return authenticate(token) }

@@ -4,8 +4,8 @@ import Foundation
 ///
 /// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
 ///    Kafka for a duplicate.
-/// 2. Only the first publish of each subject is in flight, and none is sent until all stored ones have been read.
-///    `sendBehind` is the one exception to the former.
+/// 2. ``Pipelining`` decides which publishes of a subject are in flight, apart from those of `sendBehind`. None is sent
+///    until all stored ones have been read.
 /// 3. A stored publish is never dropped for a missing or bad token.
 /// 4. The app learns of a refusal only once it is stored, so that a restart cannot send that publish again.
 /// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
@@ -370,14 +370,16 @@ final class Outbox: Rider {
 
     func opened() {
         guard known == nil else { return }
-        var subjects = Set<Subject>()
-        for entry in unblocked(entries) where subjects.insert(entry.subject).inserted && entry.stage == .idle {
-            if !entry.waitsForResume { send(entry) }
-        }
+        link.pipelining.select(from: unblocked(entries)) { send($0) }
     }
 
-    private func send(_ entry: OutboxEntry) {
-        guard !isOver, entry.isBetweenAttempts else { return }
+    /// Returns the entries of the same subject that must be written before this one.
+    private func queue(before entry: OutboxEntry) -> [OutboxEntry] {
+        entries.prefix { $0 !== entry }.filter { $0.subject == entry.subject && !$0.isStoredAsSent }
+    }
+
+    private func send(_ entry: OutboxEntry, isOvertaking: Bool = false) {
+        guard !isOver, entry.stage == .idle else { return }
         guard !entry.isExpired else { return expire() }
         guard link.isAuthor || entry.isAnonymous else {
             guard userStore.exists else { return refuse(entry, .otherUser, "its author is not logged in any more") }
@@ -389,10 +391,8 @@ final class Outbox: Rider {
         guard entry.size + Link.envelope <= link.maxFrameBytes else {
             return refuse(entry, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
         }
-        guard watches.allow(entry), !links.starts.mustWait(entry.wait) else {
-            entry.stage = .idle  // The outbox advances again when the permission check or the wait ends.
-            return
-        }
+        // The outbox advances again when the permission check or the wait ends.
+        guard watches.allow(entry), !links.starts.mustWait(entry.wait) else { return }
         guard let skew = link.skew else {
             return refuse(entry, .unavailable, "the node is too old to recognise a retry: upgrade it")
         }
@@ -404,10 +404,27 @@ final class Outbox: Rider {
                 entry.undoAttempt()
                 return send(entry, after: Self.storePause)
             }
-            entry.stage = .sent
-            link.ask(op) { try self.answered(entry, $0) }
-            if isClosing && !userStore.exists { sendBehind(entry) }
+            // An earlier publish may have failed while the attempt was stored.
+            let earlier = isOvertaking ? [] : queue(before: entry)
+            let mayFollow = link.pipelining.isPipelined(entry.subject) && earlier.allSatisfy { $0.stage == .sent }
+            guard earlier.isEmpty || mayFollow else {
+                entry.undoAttempt()
+                entry.stage = .idle
+                return advance()
+            }
+            transmit(entry, as: op + [("follows", earlier.last.map { "\($0.opID)" })])
         }
+    }
+
+    private func transmit(_ entry: OutboxEntry, as op: JSON.Fields) {
+        let (pipelining, sentAt) = (link.pipelining, uptime())
+        entry.stage = .sent
+        entry.opID = link.ask(op) { answer in
+            pipelining.answered(entry, isAcked: answer.kind == "acked", roundTrip: uptime() - sentAt)
+            try self.answered(entry, answer)
+        }
+        pipelining.sent(entry)
+        if isClosing && !userStore.exists { sendBehind(entry) }
     }
 
     /// Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order.
@@ -415,13 +432,17 @@ final class Outbox: Rider {
         let later = entries.drop { $0 !== previous }.dropFirst()
         let next = later.first { $0.subject == previous.subject && $0.stage != .ending && !$0.isExpired }
         guard let next, next.reply == nil, next.stage == .idle, !next.waitsForResume else { return }
-        previous.isOvertaken = true
-        send(next)
+        for earlier in queue(before: next) { earlier.isOvertaken = true }
+        send(next, isOvertaking: true)
     }
 
     private func send(_ entry: OutboxEntry, after wait: TimeInterval) {
         entry.stage = .waiting
-        link.later(wait) { self.send(entry) }
+        link.later(wait) { [self] in
+            guard entry.stage == .waiting else { return }
+            entry.stage = .idle
+            advance()
+        }
         expire()
     }
 
@@ -447,6 +468,10 @@ final class Outbox: Rider {
         }
         let error = answer.error
         if error.code != .unavailable { entry.undoAttempt() }
+        if error.code.rawValue == "skipped" {
+            entry.stage = .idle
+            return advance()
+        }
         if let wait = answer.retryAfter { return send(entry, after: wait) }
         if error.code == .unauthenticated && account.tokens.exist { return awaitToken(entry, error) }
         if error.code == .forbidden && entry.earlierMid != nil && entry.forbiddenRetries < Self.forbiddenPauses.count {
@@ -488,6 +513,8 @@ final class Outbox: Rider {
         entry.stage = .ending
         early.removeAll { $0 === entry }
         entries.removeAll { $0 === entry }
+        let hasQueue = entries.contains { $0.subject == entry.subject && !$0.isStoredAsSent }
+        if !hasQueue { link.pipelining.forget(entry.subject) }
         advance()
     }
 

@@ -74,6 +74,8 @@ final class OutboxEntry {
     /// It receives the result. The default does nothing, because a publish from an earlier process has no caller.
     var done: (Result<Acked, any Error>) -> Void = { _ in }
     var tried: Tried?
+    /// The latest attempt has this id on its connection.
+    var opID = 0
 
     /// The reply to the request will have this subject.
     var reply: Subject?
@@ -140,6 +142,8 @@ final class OutboxEntry {
     var isOvertaken = false
 
     var isBetweenAttempts: Bool { stage == .idle || stage == .waiting }
+    /// An attempt is unanswered, or will be sent as soon as its time is stored.
+    var isInFlight: Bool { stage == .storing || stage == .sent }
     var isExpired: Bool { expires.map { $0 <= Date().milliseconds } ?? false }
     var mayBeWritten: Bool { tried != nil || until != nil }
 
