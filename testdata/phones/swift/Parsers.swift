@@ -35,6 +35,7 @@ struct Parsers: RandomNumberGenerator {
         try await Promises.loopsThatEndAtOnceLeaveNothing()
         try await Promises.anUnreadablePublishHidesNoOther()
         try await Promises.aRefusedConnectionReachesItsListeners()
+        try await Promises.theClientShowsTheNodesTime()
         try await Promises.rowsAreWithheldAfterACrash()
         try await Promises.anotherUsersPublishIsRemoved()
         try await Promises.theOldestRefusalIsEvicted()

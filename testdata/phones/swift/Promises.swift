@@ -39,6 +39,28 @@ private struct Crowded: Transport, TextSocket {
     func close() {}
 }
 
+/// A node whose clock is an hour ahead, and that says nothing after its `welcome`.
+private actor Ahead: Transport, TextSocket {
+    private var hasGreeted = false
+
+    nonisolated var closeCode: Int? { nil }
+
+    nonisolated func connect(to url: URL, subprotocol: String) -> any TextSocket { self }
+
+    func get(_ url: URL, headers: [String: String]) throws -> HTTPAnswer { throw CancellationError() }
+
+    func receive() async throws -> String {
+        if hasGreeted { try await Task.sleep(nanoseconds: 600_000_000_000) }
+        hasGreeted = true
+        let now = Date().milliseconds + 3_600_000
+        return #"{"op":"welcome","version":1,"heartbeat_ms":25000,"max_frame_bytes":1000,"now":\#(now)}"#
+    }
+
+    func send(_ frame: String) {}
+
+    nonisolated func close() {}
+}
+
 /// The client's jobs run only while these functions wait.
 @Engine
 enum Promises {
@@ -80,6 +102,16 @@ enum Promises {
         for await snapshot in client.list("/chat/*") where snapshot.error?.code == .limit { break }
         for await error in delays.prefix(2) { precondition(error.code == .limit, "it hears \(error)") }
         withExtendedLifetime(loop) { precondition(client.parts.readers.count == 1, "the loop has ended") }
+        await client.close()
+    }
+
+    static func theClientShowsTheNodesTime() async throws {
+        let client = try Tidewire(["ws://127.0.0.1/ws"], transport: Ahead())
+        precondition(client.nodeTime == nil, "it has a time before a connection")
+        client.enqueue("/chat", value: .text("a"))
+        while client.nodeTime == nil { await delay(0.01) }
+        let ahead = client.nodeTime?.timeIntervalSinceNow ?? 0
+        precondition(abs(ahead - 3600) < 60, "the node's time is \(ahead) s ahead")
         await client.close()
     }
 

@@ -9,6 +9,7 @@ struct Settings: Sendable {
     let transport: any Transport
     let report: @Engine @Sendable (TidewireError) -> Void
     let warnings = Warnings()
+    let clock = NodeClock()
 }
 
 /// A user of a link: a subscription or the outbox.
@@ -41,7 +42,7 @@ extension Rider {
 /// A connection that comes back by itself, for as long as it has riders.
 @Engine
 final class Link {
-    static let envelope = 96  // what id and times add to a frame at most
+    static let envelope = 96  // The id, the times and the deadline add at most this many bytes to a frame.
     private static let patience: TimeInterval = 20  // for a connection and each step of the greeting
     private static let ourFault: Set<Int?> = [1007, 1009, 4001, 4009]  // close codes
 
@@ -347,7 +348,11 @@ final class Link {
         guard let kind = op.kind else { throw Malformed("an op") }
         if ["live", "acked", "hb"].contains(kind) { hasServed = true }
         if kind == "welcome" { skew = nil }
-        if let now = op["now"]?.integer { skew = now - Date().milliseconds }
+        if let now = op["now"]?.integer {
+            let skew = now - Date().milliseconds
+            self.skew = skew
+            settings.clock.set(skew: skew)
+        }
         settings.warnings.addAll(of: op)
         if let id = op["id"]?.integer { return try answers.removeValue(forKey: Int(clamping: id))?(op) ?? () }
         switch kind {

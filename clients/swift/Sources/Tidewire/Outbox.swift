@@ -396,7 +396,8 @@ final class Outbox: Rider {
         guard let skew = link.skew else {
             return refuse(entry, .unavailable, "the node is too old to recognise a retry: upgrade it")
         }
-        let op = entry.attempt(sent: Date().milliseconds + skew)
+        let deadline = link.pipelining.isOffered ? entry.expires.map { "\($0 + skew)" } : nil
+        let op = entry.attempt(sent: Date().milliseconds + skew) + [("expires", deadline)]
         entry.stage = .storing
         save(entry) { [self, connectionGeneration] error in
             guard connectionGeneration == self.connectionGeneration, entry.stage != .ending else { return }

@@ -52,7 +52,7 @@ public struct PublishOptions: Sendable {
     /// The same message id with the same subject is the same record. Nil: a random one.
     public var mid: String?
     public var ack: Ack
-    /// After so many seconds no attempt starts, and the publish is refused. Nil: it waits for ever.
+    /// After so many seconds no attempt starts, and the node refuses one that arrives late. Nil: it waits for ever.
     public var expires: TimeInterval?
 
     public init(headers: [String: String] = [:], mid: String? = nil, ack: Ack = .kafka) {

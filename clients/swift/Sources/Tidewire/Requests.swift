@@ -5,7 +5,7 @@ public struct RequestOptions: Sendable {
     public var headers: [String: String]
     /// The same message id is the same request. Nil: a random one.
     public var mid: String?
-    /// After so many seconds no attempt starts. Nil: it waits for ever to be sent.
+    /// After so many seconds no attempt starts, and the node refuses one that arrives late. Nil: it waits for ever.
     public var expires: TimeInterval?
     /// If no reply has come so many seconds after it was sent, the request fails with `uncertain`.
     public var replyWithin: TimeInterval

@@ -9,6 +9,7 @@ public final class Tidewire: Sendable {
 
     private let reports = Listeners<TidewireError> { $0.mid != nil || $0.code == .storage || $0.code == .otherUser }
     private let lazyParts: LazyParts
+    private let clock: NodeClock
     let replyStem: String?
 
     /// Makes a client, which connects when there is something to do.
@@ -40,6 +41,7 @@ public final class Tidewire: Sendable {
         let settings = Settings(
             nodes: urls, inOrder: inOrder, maxBackoff: maxBackoff, token: token, transport: transport,
             report: { [reports] in reports.send($0) })
+        clock = settings.clock
         lazyParts = LazyParts(settings: settings, store: part)
         post { _ in }  // sends what an earlier process has left
     }
@@ -60,6 +62,10 @@ public final class Tidewire: Sendable {
     public var errors: AsyncStream<TidewireError> {
         AsyncStream(bufferingPolicy: .bufferingNewest(1000)) { out in Engine.post { [reports] in reports.add(out) } }
     }
+
+    /// The current time by the node's clock, or nil before the first connection. Compare a ``Message/timestamp`` with
+    /// this time, because the device's clock may be wrong.
+    public var nodeTime: Date? { clock.now }
 
     /// Sets who hears once of each thing that a node accepts but takes for a mistake, such as a filter that can match
     /// nothing. It must not block. By default warnings go to standard error, and so to Xcode's console.

@@ -28,7 +28,7 @@ public struct TidewireError: LocalizedError, Equatable, Sendable {
         public static let closed = Code(rawValue: "closed")
         /// The token names another user than the one whose store or publish this is.
         public static let otherUser = Code(rawValue: "other_user")
-        /// A publish was not sent within its ``PublishOptions/expires``.
+        /// A publish has not reached a node within its ``PublishOptions/expires``.
         public static let expired = Code(rawValue: "expired")
         /// A publish was withdrawn.
         public static let aborted = Code(rawValue: "aborted")
