@@ -58,6 +58,19 @@ struct Parsers: RandomNumberGenerator {
         for broken in ["", "1,2", "{", "1}", "\u{feff}1"] {
             precondition((try? Value.json(Data(broken.utf8)).field()) == nil, "\(broken) would be published")
         }
+        try aMessageGivesItsBytes()
+    }
+
+    private static func aMessageGivesItsBytes() throws {
+        let cases: [(field: String, bytes: [UInt8]?)] = [
+            (#""data":[1.0, "\n"]"#, Array(#"[1.0, "\n"]"#.utf8)), (#""data":null"#, Array("null".utf8)),
+            ("\"text\":\"\u{feff}\\u0000\\n\"", [0xef, 0xbb, 0xbf, 0, 10]), (#""text":"""#, []),
+            (#""b64":"AP8=""#, [0, 255]), (#""null":true"#, nil),
+        ]
+        for (field, bytes) in cases {
+            let message = try Message(frame: #"{"subject":"/t/1","pos":[0,1,1],"ts":1,\#(field)}"#)
+            precondition(message.bytes == bytes.map { Data($0) }, "\(field) gives other bytes")
+        }
     }
 
     private mutating func round() throws {

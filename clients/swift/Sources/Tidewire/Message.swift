@@ -33,6 +33,16 @@ public struct Message: Identifiable, Equatable, Sendable {
 
     public var value: Value { Value(in: op) }
 
+    /// The bytes of the value in any of its forms, or nil if the record ``isNull``. Use them for a binary format,
+    /// because some of its values happen to be valid UTF-8 or JSON, and so are not ``Value/bytes(_:)``.
+    public var bytes: Data? {
+        switch value {
+        case .json(let data), .bytes(let data): data
+        case .text(let text): Data(text.utf8)
+        case .null: nil
+        }
+    }
+
     /// The record is a tombstone, or ``isLeft``.
     public var isNull: Bool { op["null"] != nil }
 
