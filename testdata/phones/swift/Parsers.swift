@@ -38,6 +38,7 @@ struct Parsers: RandomNumberGenerator {
         try await Promises.theClientShowsTheNodesTime()
         try await Promises.rowsAreWithheldAfterACrash()
         try await Promises.anotherUsersPublishIsRemoved()
+        try await Promises.noPublishFailsInSilence()
         try await Promises.theOldestRefusalIsEvicted()
         try await Stores.aFullOutboxCanBeEmptied()
         try Stores.searchesDoNotEvictADailyList()

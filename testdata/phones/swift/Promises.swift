@@ -189,6 +189,23 @@ enum Promises {
         precondition(names == ["list-0", "list-8"], "the store has \(names)")
     }
 
+    static func noPublishFailsInSilence() async throws {
+        for store in [nil, MemoryStore()] {
+            let client = try paused(store: store)
+            let notJSON = Value.json(Data("{".utf8))
+            client.enqueue("/t/1", value: notJSON, options: PublishOptions(mid: "malformed"))
+            for mid in ["withdrawn", "waiting"] { client.enqueue("/t/1", value: .text(mid), options: .init(mid: mid)) }
+            for await pending in client.pending where pending.count == 2 { break }
+            _ = await client.withdraw("withdrawn")
+            try await client.logout()
+            _ = await client.enqueue("/t/1", value: .text("late")).result
+            var values: [Value?] = []
+            for await error in client.errors { values.append(error.value) }
+            let unstored: [Value] = store == nil ? [.text("waiting")] : []
+            precondition(values == [notJSON] + unstored + [.text("late")], "it reports \(values)")
+        }
+    }
+
     /// Released apps never dismiss.
     static func theOldestRefusalIsEvicted() async throws {
         let (errors, out) = AsyncStream.makeStream(of: TidewireError.self)

@@ -88,6 +88,7 @@ struct Scenes {
         task.cancel()
         await until { NWPathMonitor.started.isEmpty }
         await live.close()
-        for await error in errors { fatalError("the client has reconnected only after \(error)") }
+        // The close reports the unsent publish, which is the only error with a message id.
+        for await error in errors where error.mid == nil { fatalError("it has reconnected only after \(error)") }
     }
 }

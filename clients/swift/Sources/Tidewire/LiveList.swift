@@ -65,7 +65,8 @@ public struct LiveList: AsyncSequence, Sendable {
     ) -> @Sendable () async throws -> Acked {
         guard query.subject.covers(Subject(subject)) else {
             let message = "\(subject) is not in the list \(query.subject.text): use the client's publish"
-            return { throw TidewireError(.badRequest, message) }
+            let error = client.reject(subject, value, mid: options.mid, for: TidewireError(.badRequest, message))
+            return { throw error }
         }
         let id = UUID()
         client.post { parts in

@@ -13,6 +13,7 @@ import Foundation
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 /// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
 /// 8. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
+/// 9. Each failure is reported as an error of the client, unless the publish stays stored or the app has deleted it.
 @Engine
 final class Outbox: Rider {
     // A request that nobody listens for is deleted this many milliseconds after its deadline.
@@ -23,6 +24,8 @@ final class Outbox: Rider {
     // Topics have no common order, so the row that permits a request with `after` may reach the node after the reply to
     // the earlier one.
     private static let forbiddenPauses: [TimeInterval] = [0.05, 0.2, 0.8, 3.2]
+
+    static let userChanged = TidewireError(.otherUser, "the user has changed before the answer")
 
     let refusals: Refusals
     /// It is called when ``pending``, ``hasWork`` or the refusals may have changed.
@@ -165,24 +168,29 @@ final class Outbox: Rider {
     // MARK: Calls of the app
 
     func add(_ entry: OutboxEntry) {
-        if case .denied(let error) = account.access, !account.awaitsNode {
-            return entry.fail(error.code, error.message)
-        }
+        if case .denied(let error) = account.access, !account.awaitsNode { return fail(entry, error) }
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         let longAgo = Date().milliseconds - Self.abandonAfter
         for old in entries where old.stage == .awaitingReply && !hasReceiver(old) && old.isLate(at: longAgo) {
             finish(old)
         }
         guard entry.size <= OutboxEntry.maxBytes else {
-            return entry.fail(.tooLarge, "a publish may have at most \(OutboxEntry.maxBytes) bytes")
+            return fail(entry, TidewireError(.tooLarge, "a publish may have at most \(OutboxEntry.maxBytes) bytes"))
         }
         guard OutboxEntry.fit(all + [entry]) else {
-            return entry.fail(.queueFull, "\(all.count) publishes wait: try later")
+            return fail(entry, TidewireError(.queueFull, "\(all.count) publishes wait: try later"))
         }
         entry.isAnonymous = !userStore.exists && account.isNobody
         guard account.awaitsNode else { return admit(entry) }
         heldBack.append((entry, account.current))
         advance()
+    }
+
+    /// Fails a publish that does not reach ``refused``. It is reported too, because its caller may not wait for it.
+    func fail(_ entry: OutboxEntry, _ reason: TidewireError) {
+        let error = entry.error(reason.code, reason.message)
+        entry.done(.failure(error))
+        if error.code != .aborted { userStore.report(error) }
     }
 
     /// Stores the entries that were held back for the user whom a node has named, and fails the others.
@@ -191,7 +199,7 @@ final class Outbox: Rider {
         heldBack = []
         for (entry, author) in held {
             let isAuthor = !account.isLocked && author.isSame(as: account.current)
-            if isAuthor { admit(entry) } else { entry.fail(.otherUser, "the user has changed before the answer") }
+            if isAuthor { admit(entry) } else { fail(entry, Self.userChanged) }
         }
         if !held.isEmpty { advance() }
     }
@@ -201,7 +209,7 @@ final class Outbox: Rider {
     func failHeldBack(_ error: TidewireError, where which: (OutboxEntry) -> Bool) -> Bool {
         let failed = heldBack.map(\.entry).filter(which)
         heldBack.removeAll { held in failed.contains { $0 === held.entry } }
-        for entry in failed { entry.fail(error.code, error.message) }
+        for entry in failed { fail(entry, error) }
         return !failed.isEmpty
     }
 
@@ -211,7 +219,7 @@ final class Outbox: Rider {
         after(Self.loadWait) { [self] in
             whenReady { [self] in
                 guard let loadFailure, early.contains(where: { $0 === entry }) else { return }
-                entry.fail(loadFailure.code, loadFailure.message)
+                fail(entry, loadFailure)
                 remove(entry)
             }
         }
@@ -276,10 +284,8 @@ final class Outbox: Rider {
         let foreign = entries.filter { !$0.isLoaded && !$0.mayBeWritten }
         entries.removeAll { entry in foreign.contains { $0 === entry } }
         for entry in foreign {
-            erase(entry.key) { [userStore] isGone in
-                let error = entry.error(isGone ? .otherUser : .uncertain, Account.otherUser.message)
-                entry.done(.failure(error))
-                userStore.report(error)
+            erase(entry.key) { [self] isGone in
+                fail(entry, TidewireError(isGone ? .otherUser : .uncertain, Account.otherUser.message))
             }
         }
     }
@@ -299,16 +305,20 @@ final class Outbox: Rider {
     func end(_ reason: TidewireError, areStored: Bool) {
         for entry in entries {
             let code = entry.refusal?.code ?? (entry.mayBeWritten ? .uncertain : reason.code)
-            let error = entry.error(areStored ? .stored : code, reason.message)
-            entry.done(.failure(error))
-            if !areStored && reason.code == .otherUser { userStore.report(error) }
+            if areStored {
+                entry.fail(.stored, reason.message)
+            } else if userStore.exists {
+                entry.fail(code, reason.message)  // The app has deleted it with a logout, so nothing is reported.
+            } else {
+                fail(entry, TidewireError(code, reason.message))
+            }
         }
         entries = []
         refusals.unload()
     }
 
     private func failEarly(_ error: TidewireError) {
-        for entry in early { entry.fail(error.code, error.message) }
+        for entry in early { fail(entry, error) }
         early = []
     }
 
@@ -321,7 +331,7 @@ final class Outbox: Rider {
         entries.append(entry)
         save(entry) { [self] error in
             if let error {
-                entry.fail(error.code, error.message)
+                fail(entry, error)
                 return remove(entry)
             }
             entry.stage = .idle
@@ -501,7 +511,8 @@ final class Outbox: Rider {
                 return
             }
             entry.done(.failure(error))
-            if !account.awaitsNode { userStore.report(error) }
+            // While the token seems to be another user's, a stored refusal stays hidden until its author returns.
+            if !account.awaitsNode || !userStore.exists { userStore.report(error) }
             if entry.reply != nil && entry.caller == nil {
                 replyListeners.deliver(.failure(error), of: entry, in: self)
             }

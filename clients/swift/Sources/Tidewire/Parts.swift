@@ -46,7 +46,7 @@ final class Parts {
     var isClosed: Bool { lifecycle.phase == .closed }
 
     func publish(_ entry: OutboxEntry) {
-        guard !isClosed else { return entry.fail(Self.closed.code, Self.closed.message) }
+        guard !isClosed else { return outbox.fail(entry, Self.closed) }
         entry.waitsForResume = links.isPaused
         entry.wait = links.starts.newWait()
         outbox.add(entry)
@@ -109,10 +109,9 @@ final class Parts {
 
     private func replaceOutbox() {
         let old = outbox
-        let reason = TidewireError(.otherUser, "the user has changed before the answer")
-        old.stop(reason)
+        old.stop(Outbox.userChanged)
         if account.isLocked && account.tokens.isSteady { old.removeForeign() }
-        userStore.whenIdle { [userStore] in old.end(reason, areStored: userStore.exists) }
+        userStore.whenIdle { [userStore] in old.end(Outbox.userChanged, areStored: userStore.exists) }
         outbox = Outbox(links, userStore, replyListeners)
         outbox.changed = old.changed
         (outbox.heldBack, old.heldBack) = (old.heldBack, [])

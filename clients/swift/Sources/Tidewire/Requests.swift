@@ -58,13 +58,15 @@ extension Tidewire {
         _ subject: String, _ value: Value, _ options: RequestOptions
     ) -> @Sendable () async throws -> Message {
         guard let replyStem else {
-            return { throw TidewireError(.badRequest, "a request needs the client's replies, such as /replies/anna") }
+            let reason = TidewireError(.badRequest, "a request needs the client's replies, such as /replies/anna")
+            let error = reject(subject, value, mid: options.mid, for: reason)
+            return { throw error }
         }
         let (answers, out) = AsyncThrowingStream.makeStream(of: Message.self)
         let caller = UUID()
         let mid = options.mid ?? randomID()
         let expires = options.expires.map { Date().milliseconds + Self.milliseconds($0) }
-        post { parts in
+        post { [self] parts in
             do {
                 let op = try PublishOptions(headers: options.headers, mid: mid).op(subject, value)
                 let entry = try OutboxEntry(JSON(text: JSON.object(op)), expires: expires)
@@ -75,7 +77,7 @@ extension Tidewire {
                 entry.done = { out.finish(throwing: $0.failure) }
                 parts.publish(entry)
             } catch {
-                out.finish(throwing: error)
+                out.finish(throwing: reject(subject, value, mid: mid, for: error))
             }
         }
         return { [self] in

@@ -56,9 +56,11 @@ public final class Tidewire: Sendable {
         Engine.post { [lazyParts] in job(lazyParts.parts) }
     }
 
-    /// What the client copes with by itself, and each refused publish, also one of an earlier process.
+    /// What the client copes with by itself, and each publish that fails, with its message id, subject and value. That
+    /// includes one of an earlier process, and one that the outbox does not take. So a loop must not answer each error
+    /// with a publish, which a full outbox would report again.
     ///
-    /// Refusals, `other_user` and failures of the store that nobody has heard wait for the next loop.
+    /// Failed publishes, `other_user` and failures of the store that nobody has heard wait for the next loop.
     public var errors: AsyncStream<TidewireError> {
         AsyncStream(bufferingPolicy: .bufferingNewest(1000)) { out in Engine.post { [reports] in reports.add(out) } }
     }
@@ -151,13 +153,13 @@ public final class Tidewire: Sendable {
     ) -> @Sendable () async throws -> Acked {
         let (answers, out) = AsyncThrowingStream.makeStream(of: Acked.self)
         let expires = options.expires.map { Date().milliseconds + Self.milliseconds($0) }
-        post { parts in
+        post { [self] parts in
             do {
                 let entry = try OutboxEntry(JSON(text: JSON.object(options.op(subject, value))), expires: expires)
                 entry.done = { out.yield(with: $0) }
                 parts.publish(entry)
             } catch {
-                out.finish(throwing: error)
+                out.finish(throwing: reject(subject, value, mid: options.mid, for: error))
             }
         }
         return { [self] in
@@ -165,6 +167,15 @@ public final class Tidewire: Sendable {
             for try await acked in answers { return acked }
             throw CancellationError()
         }
+    }
+
+    /// Reports a publish that is too malformed for the outbox, and returns the error for its caller.
+    func reject(_ subject: String, _ value: Value, mid: String?, for reason: any Error) -> TidewireError {
+        let message = (reason as? TidewireError)?.message ?? "\(reason)"
+        var error = TidewireError(.badRequest, message, mid: mid ?? randomID())
+        (error.subject, error.value) = (subject, value)
+        Engine.post { [reports, error] in reports.send(error) }
+        return error
     }
 
     /// The publishes and requests that are stored and not answered, oldest first: now, and after each change.
