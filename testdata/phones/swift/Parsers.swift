@@ -37,6 +37,7 @@ struct Parsers: RandomNumberGenerator {
         try await Promises.aRefusedConnectionReachesItsListeners()
         try await Promises.theClientShowsTheNodesTime()
         try await Promises.rowsAreWithheldAfterACrash()
+        try await Promises.aBegunMoveKeepsItsVerdict()
         try await Promises.anotherUsersPublishIsRemoved()
         try await Promises.noPublishFailsInSilence()
         try await Promises.theOldestRefusalIsEvicted()

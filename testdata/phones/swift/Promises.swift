@@ -160,6 +160,28 @@ enum Promises {
         precondition(store.entries == before, "the store has \(store.entries)")
     }
 
+    /// A marker of 0.12.0 has only the key's tag.
+    static func aBegunMoveKeepsItsVerdict() async throws {
+        let cases: [(verdict: String, owner: String?, code: TidewireError.Code?)] = [
+            ("", "anna", nil), ("", nil, .otherUser), (" outdated", "anna", .expired),
+        ]
+        for (verdict, owner, code) in cases {
+            let store = MemoryStore()
+            let part = StorePart(store, key: "anna")
+            if let owner { try OutboxStore(part).claim(for: Identity(user: owner)) }
+            store.entries["moving"] = Data((part.tag + verdict).utf8)
+            store.entries["out-000000000001-a"] = Data(#"{"op":{"subject":"/t/1","mid":"a","text":"draft"}}"#.utf8)
+            let client = try Tidewire(["ws://127.0.0.1/ws"], store: store, storeKey: "anna", transport: NoNetwork())
+            client.parts.links.pause()
+            for await _ in client.pending.prefix(1) {}
+            let (pending, refused) = (client.parts.outbox.pending, client.parts.outbox.refused)
+            precondition(pending.map(\.value) + refused.map(\.value) == [.text("draft")], "\(pending), \(refused)")
+            precondition(refused.first?.code == code, "the marker '\(verdict)' gives \(refused)")
+            await client.close()
+            precondition(store.entries.keys.allSatisfy { $0.hasPrefix(part.tag) }, "\(store.entries.keys) are left")
+        }
+    }
+
     static func keysWriteAtTheSameTime() {
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
         defer { try? FileManager.default.removeItem(at: folder) }

@@ -52,6 +52,7 @@ final class Account {
     private var obstacle = Access.opening  // This is the access for as long as the owner is unknown.
     private var hasBegun = false
     private var verifiedToken: String?
+    private var isConfirmed = false  // A node has accepted a token of the current user.
     private var isNodeSilent = false  // The last node has accepted a token without naming a user, so tokens decide.
     private var waiting: [Engine.Job] = []
     private var backoff = Backoff(from: 0.1, to: 5)
@@ -69,6 +70,8 @@ final class Account {
 
     var isLocked: Bool { access == .denied(Self.otherUser) }
 
+    private var claimant: KeylessMove.Claimant { .init(user: current, isConfirmed: isConfirmed) }
+
     func start() {
         guard userStore.exists else { return decide() }
         guard tokens.exist else { return begin() }
@@ -79,7 +82,7 @@ final class Account {
     private func begin() {
         guard !hasBegun else { return }
         hasBegun = true
-        userStore.scheduleMove(for: current)
+        userStore.scheduleMove(for: claimant)
         readOwner()
     }
 
@@ -100,7 +103,7 @@ final class Account {
         verifiedToken = token
         isNobody = answer["user"]?.string == "" && (current.user ?? current.sub) != nil
         isNodeSilent = answer["user"]?.string == nil
-        see(Identity(token: token, answer: answer), isFinal: true)
+        see(Identity(token: token, answer: answer), isFinal: true, isAccepted: true)
     }
 
     /// Records that a node has accepted a connection without a token, but may have named a user by a cookie.
@@ -123,10 +126,13 @@ final class Account {
     /// Deletes everything in the store, unless it is somebody else's.
     func wipe(then done: @escaping @Engine @Sendable (TidewireError?) -> Void) {
         guard !isLocked else { return done(Self.otherUser) }
-        userStore.run { [current] in
-            try $0.wipe(as: current)
-        } then: {
-            done($0.failure)
+        userStore.run { [claimant, move = userStore.move] outboxStore -> Bool in
+            // The key's part is deleted even if a keyless item cannot be.
+            let isKeylessLeft = Result { try move?.discard(for: claimant) == true }
+            try outboxStore.wipe(as: claimant.user)
+            return try isKeylessLeft.get()
+        } then: { result in
+            if case .success(true?) = result { done(KeylessMove.left) } else { done(result.failure) }
         }
     }
 
@@ -147,7 +153,10 @@ final class Account {
             case .success: claim(for: first)  // If the owner is corrupt, the key still says whose store this is.
             }
             decide()
-            if userStore.planMove(for: current, partOwner: owner) { reload() }
+            if userStore.planMove(for: claimant, partOwner: owner) { reload() }
+            // Keyless publishes must not wait until the app has another reason to connect.
+            guard access == .open, tokens.exist, !isNobody, let owner else { return }
+            if userStore.move?.needsNode(for: claimant, partOwner: owner) == true { verify() }
         }
     }
 
@@ -164,14 +173,15 @@ final class Account {
         if !identity.isBlank { userStore.run { try $0.claim(for: identity) } }
     }
 
-    private func see(_ seen: Identity, isFinal: Bool) {
+    private func see(_ seen: Identity, isFinal: Bool, isAccepted: Bool = false) {
         guard !isClosed else { return }
         let earlier = current.isSame(as: seen) ? nil : current
         if earlier == nil { current.follow(seen) } else { current = seen }
         if let earlier { current.inheritClaim(from: earlier) }
+        isConfirmed = isAccepted || isConfirmed && earlier == nil
         first.learn(from: current)
         decide(isOtherUser: earlier != nil, isFinal: isFinal)
-        if userStore.planMove(for: current, partOwner: owner) { reload() }
+        if userStore.planMove(for: claimant, partOwner: owner) { reload() }
         learned(earlier, isFinal)
     }
 

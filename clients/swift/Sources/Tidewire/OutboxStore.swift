@@ -155,7 +155,7 @@ final class OutboxStore: @unchecked Sendable {
 
     /// Orders `out` items before `wait` and `back` items for deletion. If the process were killed midway and only an
     /// entry's `out` item remained, the entry would be sent again.
-    private static func inSafeOrder(_ names: some Sequence<String>) -> [String] {
+    static func inSafeOrder(_ names: some Sequence<String>) -> [String] {
         let all = names.sorted(by: >)
         return all.filter { $0.hasPrefix("out-") } + all.filter { !$0.hasPrefix("out-") }
     }

@@ -210,7 +210,8 @@ final class Parts {
             account.close()
             let finish: @Engine @Sendable (TidewireError?) -> Void = { [self] failure in
                 // After a logout that has failed, nobody knows which publishes the next client will find.
-                let reason = failure.map { TidewireError(.uncertain, $0.message) } ?? Self.closed
+                let storeFailure = failure == KeylessMove.left ? nil : failure
+                let reason = storeFailure.map { TidewireError(.uncertain, $0.message) } ?? Self.closed
                 outbox.end(reason, areStored: userStore.exists && (!wiping || failure == Account.otherUser))
                 if wiping { outboxChanged() }
                 pending.finish()

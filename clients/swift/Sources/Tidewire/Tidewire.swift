@@ -253,7 +253,8 @@ public final class Tidewire: Sendable {
     /// Closes the client, empties its lists, and deletes all that its key has stored, also the publishes that wait.
     ///
     /// Throws `storage` if the store fails: call it again. Throws `other_user`, and deletes nothing, if the store is
-    /// not the current user's.
+    /// not the current user's. It also throws `storage`, after the deletion, if it must leave data that was stored
+    /// without a key and may be this user's. Another call does not help then.
     public func logout() async throws(TidewireError) {
         if let failure = await close(wiping: true) { throw failure }
     }
