@@ -77,6 +77,9 @@ final class Outbox: Rider {
 
     /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
     private func unblocked(_ candidates: [OutboxEntry]) -> [OutboxEntry] {
+        guard candidates.contains(where: { $0.earlierMid != nil }) else {
+            return candidates.filter { !$0.isStoredAsSent }
+        }
         var unanswered = Set<String>()
         var blocked = Set<Subject>()
         var result: [OutboxEntry] = []

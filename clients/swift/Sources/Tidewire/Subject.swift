@@ -5,6 +5,9 @@ struct Subject: Hashable, Sendable {
 
     init(_ text: String) { bytes = Array(text.utf8) }
 
+    /// The outbox hashes the subject of each waiting publish at each answer, and an array would hash byte by byte.
+    func hash(into hasher: inout Hasher) { bytes.withUnsafeBytes { hasher.combine(bytes: $0) } }
+
     var text: String { String(decoding: bytes, as: UTF8.self) }
     var isPattern: Bool { bytes.suffix(2).elementsEqual("/*".utf8) }
     var hasKey: Bool { bytes.dropFirst().contains(Self.slash) }

@@ -131,7 +131,8 @@ final class Driver {
             await loops.removeValue(forKey: name)?.value
         case "pub":
             try publish(name, subject, o, raw)
-            _ = await pending()
+            // This call waits for the store as `pending` does, but copies no publishes, which is slow in a full outbox.
+            _ = await client.withdraw(UUID().uuidString)
         case "request":
             try request(name, subject, o, raw)
             _ = await pending()
