@@ -39,6 +39,28 @@ private struct Crowded: Transport, TextSocket {
     func close() {}
 }
 
+/// A node whose clock is an hour ahead, and that says nothing after its `welcome`.
+private actor Ahead: Transport, TextSocket {
+    private var hasGreeted = false
+
+    nonisolated var closeCode: Int? { nil }
+
+    nonisolated func connect(to url: URL, subprotocol: String) -> any TextSocket { self }
+
+    func get(_ url: URL, headers: [String: String]) throws -> HTTPAnswer { throw CancellationError() }
+
+    func receive() async throws -> String {
+        if hasGreeted { try await Task.sleep(nanoseconds: 600_000_000_000) }
+        hasGreeted = true
+        let now = Date().milliseconds + 3_600_000
+        return #"{"op":"welcome","version":1,"heartbeat_ms":25000,"max_frame_bytes":1000,"now":\#(now)}"#
+    }
+
+    func send(_ frame: String) {}
+
+    nonisolated func close() {}
+}
+
 /// The client's jobs run only while these functions wait.
 @Engine
 enum Promises {
@@ -80,6 +102,16 @@ enum Promises {
         for await snapshot in client.list("/chat/*") where snapshot.error?.code == .limit { break }
         for await error in delays.prefix(2) { precondition(error.code == .limit, "it hears \(error)") }
         withExtendedLifetime(loop) { precondition(client.parts.readers.count == 1, "the loop has ended") }
+        await client.close()
+    }
+
+    static func theClientShowsTheNodesTime() async throws {
+        let client = try Tidewire(["ws://127.0.0.1/ws"], transport: Ahead())
+        precondition(client.nodeTime == nil, "it has a time before a connection")
+        client.enqueue("/chat", value: .text("a"))
+        while client.nodeTime == nil { await delay(0.01) }
+        let ahead = client.nodeTime?.timeIntervalSinceNow ?? 0
+        precondition(abs(ahead - 3600) < 60, "the node's time is \(ahead) s ahead")
         await client.close()
     }
 
@@ -128,6 +160,28 @@ enum Promises {
         precondition(store.entries == before, "the store has \(store.entries)")
     }
 
+    /// A marker of 0.12.0 has only the key's tag.
+    static func aBegunMoveKeepsItsVerdict() async throws {
+        let cases: [(verdict: String, owner: String?, code: TidewireError.Code?)] = [
+            ("", "anna", nil), ("", nil, .otherUser), (" outdated", "anna", .expired),
+        ]
+        for (verdict, owner, code) in cases {
+            let store = MemoryStore()
+            let part = StorePart(store, key: "anna")
+            if let owner { try OutboxStore(part).claim(for: Identity(user: owner)) }
+            store.entries["moving"] = Data((part.tag + verdict).utf8)
+            store.entries["out-000000000001-a"] = Data(#"{"op":{"subject":"/t/1","mid":"a","text":"draft"}}"#.utf8)
+            let client = try Tidewire(["ws://127.0.0.1/ws"], store: store, storeKey: "anna", transport: NoNetwork())
+            client.parts.links.pause()
+            for await _ in client.pending.prefix(1) {}
+            let (pending, refused) = (client.parts.outbox.pending, client.parts.outbox.refused)
+            precondition(pending.map(\.value) + refused.map(\.value) == [.text("draft")], "\(pending), \(refused)")
+            precondition(refused.first?.code == code, "the marker '\(verdict)' gives \(refused)")
+            await client.close()
+            precondition(store.entries.keys.allSatisfy { $0.hasPrefix(part.tag) }, "\(store.entries.keys) are left")
+        }
+    }
+
     static func keysWriteAtTheSameTime() {
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
         defer { try? FileManager.default.removeItem(at: folder) }
@@ -155,6 +209,23 @@ enum Promises {
         }
         let names = try store.names().sorted()
         precondition(names == ["list-0", "list-8"], "the store has \(names)")
+    }
+
+    static func noPublishFailsInSilence() async throws {
+        for store in [nil, MemoryStore()] {
+            let client = try paused(store: store)
+            let notJSON = Value.json(Data("{".utf8))
+            client.enqueue("/t/1", value: notJSON, options: PublishOptions(mid: "malformed"))
+            for mid in ["withdrawn", "waiting"] { client.enqueue("/t/1", value: .text(mid), options: .init(mid: mid)) }
+            for await pending in client.pending where pending.count == 2 { break }
+            _ = await client.withdraw("withdrawn")
+            try await client.logout()
+            _ = await client.enqueue("/t/1", value: .text("late")).result
+            var values: [Value?] = []
+            for await error in client.errors { values.append(error.value) }
+            let unstored: [Value] = store == nil ? [.text("waiting")] : []
+            precondition(values == [notJSON] + unstored + [.text("late")], "it reports \(values)")
+        }
     }
 
     /// Released apps never dismiss.

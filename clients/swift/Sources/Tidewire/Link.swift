@@ -9,6 +9,7 @@ struct Settings: Sendable {
     let transport: any Transport
     let report: @Engine @Sendable (TidewireError) -> Void
     let warnings = Warnings()
+    let clock = NodeClock()
 }
 
 /// A user of a link: a subscription or the outbox.
@@ -41,7 +42,7 @@ extension Rider {
 /// A connection that comes back by itself, for as long as it has riders.
 @Engine
 final class Link {
-    static let envelope = 96  // what id and times add to a frame at most
+    static let envelope = 96  // The id, the times and the deadline add at most this many bytes to a frame.
     private static let patience: TimeInterval = 20  // for a connection and each step of the greeting
     private static let ourFault: Set<Int?> = [1007, 1009, 4001, 4009]  // close codes
 
@@ -96,6 +97,8 @@ final class Link {
     private(set) var heardOn = Date()
     /// It exists from the node's `welcome` until the connection ends.
     private(set) var lateness: Lateness?
+    /// Each `welcome` replaces it, so a new connection sends one publish of each subject first.
+    private(set) var pipelining = Pipelining(isOffered: false, maxFrameBytes: 0)
 
     init(_ settings: Settings, _ account: Account, isPaused: Bool) {
         self.account = account
@@ -345,7 +348,11 @@ final class Link {
         guard let kind = op.kind else { throw Malformed("an op") }
         if ["live", "acked", "hb"].contains(kind) { hasServed = true }
         if kind == "welcome" { skew = nil }
-        if let now = op["now"]?.integer { skew = now - Date().milliseconds }
+        if let now = op["now"]?.integer {
+            let skew = now - Date().milliseconds
+            self.skew = skew
+            settings.clock.set(skew: skew)
+        }
         settings.warnings.addAll(of: op)
         if let id = op["id"]?.integer { return try answers.removeValue(forKey: Int(clamping: id))?(op) ?? () }
         switch kind {
@@ -369,6 +376,7 @@ final class Link {
             for rider in self?.riders ?? [] { rider.latenessChanged() }
         }
         maxFrameBytes = Int(clamping: most)
+        pipelining = Pipelining(isOffered: op.flag("pipelining") == true, maxFrameBytes: maxFrameBytes)
         maxSilence = 2 * min(max(TimeInterval(heartbeat) / 1000, 1), 300)
         watch()
         if let token { return authenticate(token) }

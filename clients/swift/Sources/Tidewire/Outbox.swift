@@ -4,8 +4,8 @@ import Foundation
 ///
 /// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
 ///    Kafka for a duplicate.
-/// 2. Only the first publish of each subject is in flight, and none is sent until all stored ones have been read.
-///    `sendBehind` is the one exception to the former.
+/// 2. ``Pipelining`` decides which publishes of a subject are in flight, apart from those of `sendBehind`. None is sent
+///    until all stored ones have been read.
 /// 3. A stored publish is never dropped for a missing or bad token.
 /// 4. The app learns of a refusal only once it is stored, so that a restart cannot send that publish again.
 /// 5. A request that may have been written waits for its reply. The next publish to its subject is sent once the
@@ -13,6 +13,7 @@ import Foundation
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 /// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
 /// 8. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
+/// 9. Each failure is reported as an error of the client, unless the publish stays stored or the app has deleted it.
 @Engine
 final class Outbox: Rider {
     // A request that nobody listens for is deleted this many milliseconds after its deadline.
@@ -23,6 +24,8 @@ final class Outbox: Rider {
     // Topics have no common order, so the row that permits a request with `after` may reach the node after the reply to
     // the earlier one.
     private static let forbiddenPauses: [TimeInterval] = [0.05, 0.2, 0.8, 3.2]
+
+    static let userChanged = TidewireError(.otherUser, "the user has changed before the answer")
 
     let refusals: Refusals
     /// It is called when ``pending``, ``hasWork`` or the refusals may have changed.
@@ -74,6 +77,9 @@ final class Outbox: Rider {
 
     /// Returns the entries that are not sent yet, and do not wait for a reply by themselves or behind another one.
     private func unblocked(_ candidates: [OutboxEntry]) -> [OutboxEntry] {
+        guard candidates.contains(where: { $0.earlierMid != nil }) else {
+            return candidates.filter { !$0.isStoredAsSent }
+        }
         var unanswered = Set<String>()
         var blocked = Set<Subject>()
         var result: [OutboxEntry] = []
@@ -165,24 +171,29 @@ final class Outbox: Rider {
     // MARK: Calls of the app
 
     func add(_ entry: OutboxEntry) {
-        if case .denied(let error) = account.access, !account.awaitsNode {
-            return entry.fail(error.code, error.message)
-        }
+        if case .denied(let error) = account.access, !account.awaitsNode { return fail(entry, error) }
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         let longAgo = Date().milliseconds - Self.abandonAfter
         for old in entries where old.stage == .awaitingReply && !hasReceiver(old) && old.isLate(at: longAgo) {
             finish(old)
         }
         guard entry.size <= OutboxEntry.maxBytes else {
-            return entry.fail(.tooLarge, "a publish may have at most \(OutboxEntry.maxBytes) bytes")
+            return fail(entry, TidewireError(.tooLarge, "a publish may have at most \(OutboxEntry.maxBytes) bytes"))
         }
         guard OutboxEntry.fit(all + [entry]) else {
-            return entry.fail(.queueFull, "\(all.count) publishes wait: try later")
+            return fail(entry, TidewireError(.queueFull, "\(all.count) publishes wait: try later"))
         }
         entry.isAnonymous = !userStore.exists && account.isNobody
         guard account.awaitsNode else { return admit(entry) }
         heldBack.append((entry, account.current))
         advance()
+    }
+
+    /// Fails a publish that does not reach ``refused``. It is reported too, because its caller may not wait for it.
+    func fail(_ entry: OutboxEntry, _ reason: TidewireError) {
+        let error = entry.error(reason.code, reason.message)
+        entry.done(.failure(error))
+        if error.code != .aborted { userStore.report(error) }
     }
 
     /// Stores the entries that were held back for the user whom a node has named, and fails the others.
@@ -191,7 +202,7 @@ final class Outbox: Rider {
         heldBack = []
         for (entry, author) in held {
             let isAuthor = !account.isLocked && author.isSame(as: account.current)
-            if isAuthor { admit(entry) } else { entry.fail(.otherUser, "the user has changed before the answer") }
+            if isAuthor { admit(entry) } else { fail(entry, Self.userChanged) }
         }
         if !held.isEmpty { advance() }
     }
@@ -201,7 +212,7 @@ final class Outbox: Rider {
     func failHeldBack(_ error: TidewireError, where which: (OutboxEntry) -> Bool) -> Bool {
         let failed = heldBack.map(\.entry).filter(which)
         heldBack.removeAll { held in failed.contains { $0 === held.entry } }
-        for entry in failed { entry.fail(error.code, error.message) }
+        for entry in failed { fail(entry, error) }
         return !failed.isEmpty
     }
 
@@ -211,7 +222,7 @@ final class Outbox: Rider {
         after(Self.loadWait) { [self] in
             whenReady { [self] in
                 guard let loadFailure, early.contains(where: { $0 === entry }) else { return }
-                entry.fail(loadFailure.code, loadFailure.message)
+                fail(entry, loadFailure)
                 remove(entry)
             }
         }
@@ -276,10 +287,8 @@ final class Outbox: Rider {
         let foreign = entries.filter { !$0.isLoaded && !$0.mayBeWritten }
         entries.removeAll { entry in foreign.contains { $0 === entry } }
         for entry in foreign {
-            erase(entry.key) { [userStore] isGone in
-                let error = entry.error(isGone ? .otherUser : .uncertain, Account.otherUser.message)
-                entry.done(.failure(error))
-                userStore.report(error)
+            erase(entry.key) { [self] isGone in
+                fail(entry, TidewireError(isGone ? .otherUser : .uncertain, Account.otherUser.message))
             }
         }
     }
@@ -299,16 +308,20 @@ final class Outbox: Rider {
     func end(_ reason: TidewireError, areStored: Bool) {
         for entry in entries {
             let code = entry.refusal?.code ?? (entry.mayBeWritten ? .uncertain : reason.code)
-            let error = entry.error(areStored ? .stored : code, reason.message)
-            entry.done(.failure(error))
-            if !areStored && reason.code == .otherUser { userStore.report(error) }
+            if areStored {
+                entry.fail(.stored, reason.message)
+            } else if userStore.exists {
+                entry.fail(code, reason.message)  // The app has deleted it with a logout, so nothing is reported.
+            } else {
+                fail(entry, TidewireError(code, reason.message))
+            }
         }
         entries = []
         refusals.unload()
     }
 
     private func failEarly(_ error: TidewireError) {
-        for entry in early { entry.fail(error.code, error.message) }
+        for entry in early { fail(entry, error) }
         early = []
     }
 
@@ -321,7 +334,7 @@ final class Outbox: Rider {
         entries.append(entry)
         save(entry) { [self] error in
             if let error {
-                entry.fail(error.code, error.message)
+                fail(entry, error)
                 return remove(entry)
             }
             entry.stage = .idle
@@ -370,14 +383,16 @@ final class Outbox: Rider {
 
     func opened() {
         guard known == nil else { return }
-        var subjects = Set<Subject>()
-        for entry in unblocked(entries) where subjects.insert(entry.subject).inserted && entry.stage == .idle {
-            if !entry.waitsForResume { send(entry) }
-        }
+        link.pipelining.select(from: unblocked(entries)) { send($0) }
     }
 
-    private func send(_ entry: OutboxEntry) {
-        guard !isOver, entry.isBetweenAttempts else { return }
+    /// Returns the entries of the same subject that must be written before this one.
+    private func queue(before entry: OutboxEntry) -> [OutboxEntry] {
+        entries.prefix { $0 !== entry }.filter { $0.subject == entry.subject && !$0.isStoredAsSent }
+    }
+
+    private func send(_ entry: OutboxEntry, isOvertaking: Bool = false) {
+        guard !isOver, entry.stage == .idle else { return }
         guard !entry.isExpired else { return expire() }
         guard link.isAuthor || entry.isAnonymous else {
             guard userStore.exists else { return refuse(entry, .otherUser, "its author is not logged in any more") }
@@ -389,14 +404,13 @@ final class Outbox: Rider {
         guard entry.size + Link.envelope <= link.maxFrameBytes else {
             return refuse(entry, .tooLarge, "a publish may have \(link.maxFrameBytes - Link.envelope) bytes")
         }
-        guard watches.allow(entry), !links.starts.mustWait(entry.wait) else {
-            entry.stage = .idle  // The outbox advances again when the permission check or the wait ends.
-            return
-        }
+        // The outbox advances again when the permission check or the wait ends.
+        guard watches.allow(entry), !links.starts.mustWait(entry.wait) else { return }
         guard let skew = link.skew else {
             return refuse(entry, .unavailable, "the node is too old to recognise a retry: upgrade it")
         }
-        let op = entry.attempt(sent: Date().milliseconds + skew)
+        let deadline = link.pipelining.isOffered ? entry.expires.map { "\($0 + skew)" } : nil
+        let op = entry.attempt(sent: Date().milliseconds + skew) + [("expires", deadline)]
         entry.stage = .storing
         save(entry) { [self, connectionGeneration] error in
             guard connectionGeneration == self.connectionGeneration, entry.stage != .ending else { return }
@@ -404,10 +418,27 @@ final class Outbox: Rider {
                 entry.undoAttempt()
                 return send(entry, after: Self.storePause)
             }
-            entry.stage = .sent
-            link.ask(op) { try self.answered(entry, $0) }
-            if isClosing && !userStore.exists { sendBehind(entry) }
+            // An earlier publish may have failed while the attempt was stored.
+            let earlier = isOvertaking ? [] : queue(before: entry)
+            let mayFollow = link.pipelining.isPipelined(entry.subject) && earlier.allSatisfy { $0.stage == .sent }
+            guard earlier.isEmpty || mayFollow else {
+                entry.undoAttempt()
+                entry.stage = .idle
+                return advance()
+            }
+            transmit(entry, as: op + [("follows", earlier.last.map { "\($0.opID)" })])
         }
+    }
+
+    private func transmit(_ entry: OutboxEntry, as op: JSON.Fields) {
+        let (pipelining, sentAt) = (link.pipelining, uptime())
+        entry.stage = .sent
+        entry.opID = link.ask(op) { answer in
+            pipelining.answered(entry, isAcked: answer.kind == "acked", roundTrip: uptime() - sentAt)
+            try self.answered(entry, answer)
+        }
+        pipelining.sent(entry)
+        if isClosing && !userStore.exists { sendBehind(entry) }
     }
 
     /// Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order.
@@ -415,13 +446,17 @@ final class Outbox: Rider {
         let later = entries.drop { $0 !== previous }.dropFirst()
         let next = later.first { $0.subject == previous.subject && $0.stage != .ending && !$0.isExpired }
         guard let next, next.reply == nil, next.stage == .idle, !next.waitsForResume else { return }
-        previous.isOvertaken = true
-        send(next)
+        for earlier in queue(before: next) { earlier.isOvertaken = true }
+        send(next, isOvertaking: true)
     }
 
     private func send(_ entry: OutboxEntry, after wait: TimeInterval) {
         entry.stage = .waiting
-        link.later(wait) { self.send(entry) }
+        link.later(wait) { [self] in
+            guard entry.stage == .waiting else { return }
+            entry.stage = .idle
+            advance()
+        }
         expire()
     }
 
@@ -447,6 +482,10 @@ final class Outbox: Rider {
         }
         let error = answer.error
         if error.code != .unavailable { entry.undoAttempt() }
+        if error.code.rawValue == "skipped" {
+            entry.stage = .idle
+            return advance()
+        }
         if let wait = answer.retryAfter { return send(entry, after: wait) }
         if error.code == .unauthenticated && account.tokens.exist { return awaitToken(entry, error) }
         if error.code == .forbidden && entry.earlierMid != nil && entry.forbiddenRetries < Self.forbiddenPauses.count {
@@ -475,7 +514,8 @@ final class Outbox: Rider {
                 return
             }
             entry.done(.failure(error))
-            if !account.awaitsNode { userStore.report(error) }
+            // While the token seems to be another user's, a stored refusal stays hidden until its author returns.
+            if !account.awaitsNode || !userStore.exists { userStore.report(error) }
             if entry.reply != nil && entry.caller == nil {
                 replyListeners.deliver(.failure(error), of: entry, in: self)
             }
@@ -488,6 +528,8 @@ final class Outbox: Rider {
         entry.stage = .ending
         early.removeAll { $0 === entry }
         entries.removeAll { $0 === entry }
+        let hasQueue = entries.contains { $0.subject == entry.subject && !$0.isStoredAsSent }
+        if !hasQueue { link.pipelining.forget(entry.subject) }
         advance()
     }
 

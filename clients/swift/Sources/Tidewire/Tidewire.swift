@@ -9,6 +9,7 @@ public final class Tidewire: Sendable {
 
     private let reports = Listeners<TidewireError> { $0.mid != nil || $0.code == .storage || $0.code == .otherUser }
     private let lazyParts: LazyParts
+    private let clock: NodeClock
     let replyStem: String?
 
     /// Makes a client, which connects when there is something to do.
@@ -40,6 +41,7 @@ public final class Tidewire: Sendable {
         let settings = Settings(
             nodes: urls, inOrder: inOrder, maxBackoff: maxBackoff, token: token, transport: transport,
             report: { [reports] in reports.send($0) })
+        clock = settings.clock
         lazyParts = LazyParts(settings: settings, store: part)
         post { _ in }  // sends what an earlier process has left
     }
@@ -54,12 +56,18 @@ public final class Tidewire: Sendable {
         Engine.post { [lazyParts] in job(lazyParts.parts) }
     }
 
-    /// What the client copes with by itself, and each refused publish, also one of an earlier process.
+    /// What the client copes with by itself, and each publish that fails, with its message id, subject and value. That
+    /// includes one of an earlier process, and one that the outbox does not take. So a loop must not answer each error
+    /// with a publish, which a full outbox would report again.
     ///
-    /// Refusals, `other_user` and failures of the store that nobody has heard wait for the next loop.
+    /// Failed publishes, `other_user` and failures of the store that nobody has heard wait for the next loop.
     public var errors: AsyncStream<TidewireError> {
         AsyncStream(bufferingPolicy: .bufferingNewest(1000)) { out in Engine.post { [reports] in reports.add(out) } }
     }
+
+    /// The current time by the node's clock, or nil before the first connection. Compare a ``Message/timestamp`` with
+    /// this time, because the device's clock may be wrong.
+    public var nodeTime: Date? { clock.now }
 
     /// Sets who hears once of each thing that a node accepts but takes for a mistake, such as a filter that can match
     /// nothing. It must not block. By default warnings go to standard error, and so to Xcode's console.
@@ -145,13 +153,13 @@ public final class Tidewire: Sendable {
     ) -> @Sendable () async throws -> Acked {
         let (answers, out) = AsyncThrowingStream.makeStream(of: Acked.self)
         let expires = options.expires.map { Date().milliseconds + Self.milliseconds($0) }
-        post { parts in
+        post { [self] parts in
             do {
                 let entry = try OutboxEntry(JSON(text: JSON.object(options.op(subject, value))), expires: expires)
                 entry.done = { out.yield(with: $0) }
                 parts.publish(entry)
             } catch {
-                out.finish(throwing: error)
+                out.finish(throwing: reject(subject, value, mid: options.mid, for: error))
             }
         }
         return { [self] in
@@ -159,6 +167,15 @@ public final class Tidewire: Sendable {
             for try await acked in answers { return acked }
             throw CancellationError()
         }
+    }
+
+    /// Reports a publish that is too malformed for the outbox, and returns the error for its caller.
+    func reject(_ subject: String, _ value: Value, mid: String?, for reason: any Error) -> TidewireError {
+        let message = (reason as? TidewireError)?.message ?? "\(reason)"
+        var error = TidewireError(.badRequest, message, mid: mid ?? randomID())
+        (error.subject, error.value) = (subject, value)
+        Engine.post { [reports, error] in reports.send(error) }
+        return error
     }
 
     /// The publishes and requests that are stored and not answered, oldest first: now, and after each change.
@@ -236,7 +253,8 @@ public final class Tidewire: Sendable {
     /// Closes the client, empties its lists, and deletes all that its key has stored, also the publishes that wait.
     ///
     /// Throws `storage` if the store fails: call it again. Throws `other_user`, and deletes nothing, if the store is
-    /// not the current user's.
+    /// not the current user's. It also throws `storage`, after the deletion, if it must leave data that was stored
+    /// without a key and may be this user's. Another call does not help then.
     public func logout() async throws(TidewireError) {
         if let failure = await close(wiping: true) { throw failure }
     }
