@@ -26,6 +26,7 @@ type object = map[string]any
 type event struct {
 	Name, What string
 	Fields     object
+	readAt     time.Time
 }
 
 // records returns those of a snapshot.
@@ -109,7 +110,7 @@ func (a *app) read(stdout io.Reader) {
 		if err != nil {
 			return // a killed process may leave half a line
 		}
-		var e event
+		e := event{readAt: time.Now()}
 		if err := json.Unmarshal(line, &e); err != nil {
 			a.t.Errorf("%s printed %.300q", a.language, line)
 		}
