@@ -1,5 +1,6 @@
 import { now } from './clock.js';
 import { newID } from './id.js';
+import { movedPublish, type Verdict } from './keyless-publish.js';
 import type { Items } from './store-items.js';
 import { Tabs } from './tabs.js';
 import type { Tokens } from './tokens.js';
@@ -18,17 +19,28 @@ interface Part {
   _owner: Identity | undefined;
 }
 
+/** The marker is stored as JSON. Release 0.12.0 wrote no verdict. */
+interface Marker {
+  /** This is the key to which the items move. */
+  user: string;
+  verdict?: Verdict;
+}
+
 const isOwnerItem = (key: string): boolean => key.startsWith('session/');
 /** @internal */
 export const isListItem = (key: string): boolean => /^(list|used|more)\//.test(key);
 const isNobody = (who: Identity): boolean => !who.user && !Object.keys(claimsOf(who)).length;
 const twice = <T>(call: () => Promise<T>): Promise<T> => call().catch(call);
 
-/** Returns whether a key, a token or a node shows that `who` is `owner`. Unlike `isSame`, it needs evidence. */
-function isProven(owner: Identity, who: Identity, storeKey: string): boolean {
+/**
+ * Returns whether the key or a node shows that the client's user is `owner`. Unlike `isSame`, it needs evidence. A token
+ * alone is none, because an app may still have the previous user's token when it already has the next one's key.
+ */
+function isProven(owner: Identity, { _who: who, _isConfirmed: isConfirmed }: Tokens, storeKey: string): boolean {
   if (!isSame(owner, who)) return false;
   const id = owner.user ?? owner.sub;
   if (id === storeKey || (who.user && (owner.user || who.user === id))) return true;
+  if (!isConfirmed) return false;
   const [before, after] = [claimsOf(owner), claimsOf(who)];
   // If no node has named a claim, any claim may be the user's, so all of them must be equal.
   const names = [keptClaims(owner), keptClaims(who), owner.user ? [] : Object.keys(before)].find((some) => some.length);
@@ -36,10 +48,16 @@ function isProven(owner: Identity, who: Identity, storeKey: string): boolean {
 }
 
 /**
+ * Returns whether the key's part may have sent publishes, which the keyless ones would replace. It has not if it has never
+ * reached a node, but only a cluster that names its users leaves a trace of that.
+ */
+const isInUse = (to: Part, from: Part): boolean => !!to._keys.length && (!!to._owner?.user || !from._owner?.user);
+
+/**
  * Moves what was stored without a `storeKey` into the part of its owner's key.
  *
  * 1. The marker is written first and deleted last. While it exists, only its key continues the move, so a crash cannot
- *    divide the items between two users.
+ *    divide the items between two users. It also keeps the verdict on the publishes, which the move itself would change.
  * 2. Each item is deleted only after its copy exists, and before the next one is copied, so the move needs little room.
  * 3. No item of the key's part is overwritten, because it is either the newer one or the copy from before a crash.
  * 4. The client uses its part only after `_run` has resolved. Otherwise it could send a publish whose original is still
@@ -51,7 +69,8 @@ function isProven(owner: Identity, who: Identity, storeKey: string): boolean {
 export class KeylessMove {
   private _from: Items;
   private _isDue = (): boolean => true;
-  private _running: Promise<void> | undefined;
+  private _running: Promise<unknown> | undefined;
+  private _wasInUse: boolean | undefined; // The key's part was in use before this client wrote to it.
   private _failingSince = new Map<string, number>(); // Reading each of these items has failed since this time.
 
   /** `moved` is called after a move, before `_run` resolves. */
@@ -62,50 +81,61 @@ export class KeylessMove {
   /** Moves the items if they are this key's. Later calls read the store only when that has become likely. */
   async _run(): Promise<void> {
     await this._running;
-    if (this._isDue()) await (this._running ??= this._ifOwned((from, to) => this._move(from, to)).finally(() => (this._running = undefined)));
+    if (!this._isDue()) return;
+    await (this._running ??= this._ifOwned((from, to, marker) => this._move(from, to, marker)).finally(() => (this._running = undefined)));
   }
 
-  /** Deletes the items for a logout, if they are this key's. Their owner goes last, so that nobody else gets a rest. */
-  async _discard(): Promise<void> {
-    await this._ifOwned(async (from) => {
+  /**
+   * Deletes the items for a logout, if they are this key's. Their owner goes last, so that nobody else gets a rest.
+   * Returns whether items stay that may be this user's.
+   */
+  _discard(): Promise<boolean> {
+    return this._ifOwned(async (from) => {
       for (const key of from._keys.filter((one) => !isOwnerItem(one))) await this._from._delete(key);
       await this._deleteOwner(from);
     });
   }
 
-  private async _ifOwned(job: (from: Part, to: Part) => Promise<void>): Promise<void> {
-    const decide = async (): Promise<void> => {
+  /** Runs the job if the items are this key's. Returns whether there are items of which that is still unknown. */
+  private async _ifOwned(job: (from: Part, to: Part, marker?: Marker) => Promise<void>): Promise<boolean> {
+    const decide = async (): Promise<boolean> => {
       const [from, to] = await Promise.all([this._readPart(this._from), this._readPart(this._to)]);
+      this._wasInUse ??= isInUse(to, from);
       if (!isNobody(from._owner ?? {})) await this._tokens._awaitFirstToken();
-      const movesTo = await this._readMarker();
-      const isOwned = (): boolean => {
+      const marker = await this._readMarker();
+      const isOwned = (): boolean | undefined => {
         const who = this._tokens._who;
         if (!from._owner || !to._owner) return false;
-        if (movesTo !== undefined) return movesTo === this._storeKey;
+        if (marker) return marker.user === this._storeKey;
         // A key that is already in use is not the first one. Its app may also have a client without a login.
         if (isNobody(from._owner)) return !!from._keys.length && !to._keys.length;
-        return isSame(to._owner, who) && isSame(from._owner, merged(to._owner, who)) && isProven(from._owner, who, this._storeKey);
+        if (!isSame(to._owner, who) || !isSame(from._owner, merged(to._owner, who))) return false;
+        return isProven(from._owner, this._tokens, this._storeKey) || (this._tokens._isConfirmed ? false : undefined);
       };
-      this._isDue = isOwned;
-      if (!isOwned()) return;
+      this._isDue = () => !!isOwned();
+      if (!isOwned()) return isOwned() === undefined && !from._keys.every(isOwnerItem);
       this._isDue = () => true; // A job that fails may have begun, so it must be completed.
-      await job(from, to);
+      await job(from, to, marker);
       this._isDue = () => false;
+      return false;
     };
-    if ((await this._from._list()).length) await new Tabs(KEYLESS, () => {})._withLock(MARKER, decide);
-    else this._isDue = () => false;
+    if ((await this._from._list()).length) return new Tabs(KEYLESS, () => {})._withLock(MARKER, decide);
+    this._isDue = () => false;
+    return false;
   }
 
-  private async _move(from: Part, to: Part): Promise<void> {
+  private async _move(from: Part, to: Part, marker?: Marker): Promise<void> {
     const { _keys: keys, _owner: owner = {} } = from;
+    // A move of 0.12.0 has written to the key's part itself, so that part says nothing about its publishes.
+    const verdict = marker?.verdict ?? (isNobody(owner) ? 'ownerless' : this._wasInUse && !marker ? 'outdated' : 'send');
     const write = (items: Items, key: string, text: string): Promise<unknown> => twice(() => items._write(key, text)).catch(async () => {
       // The store is probably full, and lists can be downloaded again.
       for (const list of keys.filter(isListItem)) await this._from._delete(list);
       if (!isListItem(key)) await items._write(key, text);
     });
-    await write(this._from, MARKER, JSON.stringify({ format: this._format, user: this._storeKey }));
+    await write(this._from, MARKER, JSON.stringify({ format: this._format, user: this._storeKey, verdict }));
     // Without Web Locks, a client with another key may have written the marker at the same time.
-    if ((await this._readMarker()) !== this._storeKey) return;
+    if ((await this._readMarker())?.user !== this._storeKey) return;
     if (!isNobody(owner)) {
       const session = to._keys.find(isOwnerItem);
       const text = JSON.stringify({ format: this._format, ...merged(owner, to._owner ?? {}) });
@@ -119,11 +149,22 @@ export class KeylessMove {
         isComplete = false;
         continue;
       }
-      if (text && !(await this._to._read(key))) await write(this._to, key, text);
+      const copy = text && (await this._copyOf(key, text, keys, verdict));
+      if (copy) await write(this._to, ...copy);
       await this._from._delete(key);
     }
     if (isComplete) await this._deleteOwner(from);
     this._moved();
+  }
+
+  /** Returns the key and the text of an item's copy, unless it needs none. `keys` are those of the keyless part. */
+  private async _copyOf(key: string, text: string, keys: string[], verdict: Verdict): Promise<[string, string] | undefined> {
+    if (await this._to._read(key)) return undefined;
+    if (!key.startsWith('out/')) return [key, text];
+    const entryKey = key.slice('out/'.length);
+    // A refusal or a sent request wins over the waiting item that a crash has left beside it.
+    for (const later of [`back/${entryKey}`, `wait/${entryKey}`]) if (keys.includes(later) || (await this._to._read(later))) return undefined;
+    return movedPublish(entryKey, text, verdict);
   }
 
   /** Returns false if the move goes on without an item that cannot be read, and throws if it must wait for it. */
@@ -139,10 +180,10 @@ export class KeylessMove {
     for (const key of [...sessions, MARKER]) await this._from._delete(key);
   }
 
-  /** Returns the key to which a move has begun. */
-  private async _readMarker(): Promise<string | undefined> {
+  /** Returns the marker of a move that has begun. One that is corrupt names no key. */
+  private async _readMarker(): Promise<Marker | undefined> {
     const text = await this._from._read(MARKER);
-    return text ? (this._parse(text)?.user ?? '') : undefined;
+    return text ? { user: '', ...this._parse(text) } : undefined;
   }
 
   private async _readPart(items: Items): Promise<Part> {

@@ -32,6 +32,11 @@ export interface OutboxEntry {
    * attempt. Entries from earlier releases lack the field.
    */
   tried?: Tried;
+  /**
+   * The publish was stored without a key at this time, by the device's clock. A tab of an earlier release may have sent
+   * it at any time since.
+   */
+  made?: number;
   /** No attempt starts after this time, in unix milliseconds by the device's clock. */
   expires?: number;
   /** Other tabs do not send the publish before this time, because a subscription of its own tab may be starting. */

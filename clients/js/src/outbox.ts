@@ -630,9 +630,10 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (isExpired(p)) return this._expire(p);
     if (p._isOvertaken) return this._refuse(p, 'unavailable', 'a later publish was sent, so a retry could change their order');
     if (c._skew === undefined) return this._refuse(p, 'unavailable', 'the node is too old to recognise a retry: upgrade it');
-    const before = p._tried;
-    if (before && p._entry.once) return this._refuse(p, 'unavailable', 'the answer was lost');
+    if (p._tried && p._entry.once) return this._refuse(p, 'unavailable', 'the answer was lost');
     const sent = Date.now() + c._skew;
+    const { made } = p._entry;
+    const before = made ? mergeTried(p._tried, [Math.min(made + c._skew, sent), sent]) : p._tried;
     const tried = mergeTried(before, [sent, sent]);
     return [tried, () => {
       p._triedBefore = before;

@@ -43,6 +43,8 @@ export class Tokens {
   _who: Identity = {};
   /** The application has given the same token each time, so its user was there from the start. */
   _isSteady = true;
+  /** A node has answered for `_who`. */
+  _isConfirmed = false;
 
   private _last: string | null | undefined; // the last answer of the token function
   private _calls = 0; // This many calls have begun. It is also the number of the latest one.
@@ -107,6 +109,7 @@ export class Tokens {
     if (isBlank(seen)) return;
     const previous = isSame(this._who, seen) ? undefined : this._who;
     this._who = previous ? { ...seen, claim: seen.claim ?? previous.claim } : Object.assign(this._who, followed(this._who, seen));
+    this._isConfirmed = !!answer || (this._isConfirmed && !previous);
     if (previous) this._drop();
     this._seen(previous, !!answer);
   }

@@ -14,6 +14,7 @@ export const FORMAT = 2;
 const ACCESS_DENIED = "it is another user's, or a logout has deleted it";
 const DELETED = 'it was deleted';
 const TIMED_OUT = 'it does not answer';
+const KEYLESS_LEFT = "what was stored without a storeKey stays on the device, because neither the key nor a node has shown that it is this user's";
 // A logout waits this long for a first token, which may show that the store is another user's. It cannot wait for ever,
 // because the owner's data must go even if the function hangs, and `StoreWatchdog` gives up after five seconds.
 const LOGOUT_TOKEN_WAIT_MS = 4000;
@@ -174,16 +175,16 @@ export class UserStore {
 
   /**
    * Deletes all items once the client is closed, unless they belong to another user. A client that this page creates in
-   * the meantime waits for the deletion.
+   * the meantime waits for the deletion. Rejects afterwards if keyless items stay that may be this user's.
    */
   async _logout(closed: Promise<void>): Promise<void> {
-    const clear = (): Promise<void> => this._clear();
+    const clear = (): Promise<boolean> => this._clear();
     const cleared = closed.then(() => this._withTimeout(clear().catch(clear)));
     const ended = cleared.catch(() => {});
     runningLogouts.set(this._prefix, ended);
     await ended;
     if (runningLogouts.get(this._prefix) === ended) runningLogouts.delete(this._prefix);
-    return cleared;
+    if (await cleared) throw new TidewireError('storage', KEYLESS_LEFT);
   }
 
   /**
@@ -195,9 +196,9 @@ export class UserStore {
 
   /**
    * Deletes all items. The session items go after the others, so that an interrupted logout leaves no data without an
-   * owner.
+   * owner. Returns whether keyless items stay that may be this user's.
    */
-  private async _clear(): Promise<void> {
+  private async _clear(): Promise<boolean> {
     this._isLoggedOut = true;
     let logout: string[] = [];
     try {
@@ -210,12 +211,13 @@ export class UserStore {
       if (!this._isLocked) this._tabs._broadcast({ logout: [...logout, ...this._sessions] });
       this._tabs._leave();
     }
-    if (this._isLocked) return;
-    await this._move?._discard();
+    if (this._isLocked) return false;
+    const isKeylessLeft = !!(await this._move?._discard());
     const remove = (keys: string[]): Promise<unknown> => Promise.all(keys.map((key) => this._items._delete(key)));
     await remove((await this._items._list()).filter((key) => !logout.includes(key)));
     await remove(logout);
     await remove(await this._items._list()); // Another tab may have written items in the meantime.
+    return isKeylessLeft;
   }
 
   private _onTabMessage(message: TabMessage): void {

@@ -14,7 +14,9 @@ import { errorsOf, jwt, keysOf, memoryStore, table, unkey, visit, watch } from '
 const stores = JSON.parse(readFileSync(new URL('support/stores-of-0.11.0.json', import.meta.url), 'utf8'));
 const [OWNED, OPAQUE, OWNERLESS] = ['no key and an owner with a JWT', 'no key and an owner with another token', 'no key and no owner'];
 const WHOLE = 'anna | sent,first,second,queued | refused';
+const HANDED_BACK = 'anna | sent | refused,first,second,queued';
 const NOTHING = ' |  | ';
+const wholeOf = (name) => (name === OWNERLESS ? HANDED_BACK : WHOLE);
 
 const itemsOf = (name) => new Map(Object.entries(stores[name]));
 const keyless = (items) => new Map([...items].filter(([key]) => key.startsWith('tidewire//')));
@@ -38,7 +40,7 @@ async function device(t, store) {
 const opened = (k) => k.dismiss('no such publish');
 
 for (const name of Object.keys(stores)) {
-  test(`a store of 0.11.0 with ${name} opens whole for Anna offline, and is then written once`, async (t) => {
+  test(`a store of 0.11.0 with ${name} opens whole for Anna offline, and is then written once if it has an owner or a key`, async (t) => {
     const store = memoryStore(itemsOf(name));
     const { node, open } = await device(t, store);
     for (const token of name === OWNERLESS ? [] : [failing, hanging, () => sleep(400, jwt('ben')), 'ben', jwt('ben')]) {
@@ -46,12 +48,12 @@ for (const name of Object.keys(stores)) {
       await opened(ben);
       await sleep(200);
       assert.equal(ben.shows(), NOTHING);
-      await ben.logout();
+      await ben.logout().catch((error) => assert.match(error.message, /without a storeKey stays/));
       assert.deepEqual(store.items, itemsOf(name));
     }
     let token = failing;
     const anna = open({ storeKey: 'anna', token: () => token() });
-    await eventually('whole', () => anna.shows() === WHOLE);
+    await eventually('whole', () => anna.shows() === wholeOf(name));
     assert.equal(keyless(store.items).size, 0);
 
     const replies = [];
@@ -60,6 +62,7 @@ for (const name of Object.keys(stores)) {
     token = () => jwt('anna');
     node.isDown = false;
     await eventually('ended', () => !anna.pending.length);
+    if (name === OWNERLESS) return assert.deepEqual([node.pubs, replies, anna.refused.map((p) => p.value)], [[], ['sent done'], [0, 'first', 'second', 2]]);
     assert.deepEqual(node.pubs.map((op) => op.mid).filter((mid) => mid !== 'queued'), ['first', 'second']);
     assert.deepEqual([node.authors, replies.sort(), anna.errors], [['anna', 'anna', 'anna'], ['queued done', 'sent done'], []]);
   });
@@ -100,7 +103,7 @@ for (const name of [OWNED, OWNERLESS]) {
         }
       }
       const anna = open({ store, storeKey: 'anna', token: failing });
-      await eventually(`whole after call ${at}`, () => anna.shows() === WHOLE);
+      await eventually(`whole after call ${at}`, () => anna.shows() === wholeOf(name));
       await anna.close();
       assert.equal(keyless(items).size, 0);
     }
@@ -151,7 +154,7 @@ for (const hasLocks of [true, false]) {
     useLocks(t, hasLocks);
     const { open } = await device(t, memoryStore(itemsOf(OWNERLESS)));
     const both = ['anna', 'ben'].map((storeKey) => open({ storeKey, token: failing }));
-    await eventually('one has all', () => both.map((k) => k.shows()).sort().join() === [NOTHING, WHOLE].join());
+    await eventually('one has all', () => both.map((k) => k.shows()).sort().join() === [NOTHING, HANDED_BACK].join());
   });
 }
 
@@ -195,22 +198,24 @@ test('a store whose owner is corrupt or of a newer format is left alone', async 
   }
 });
 
-test('an owner whom no node has named is shown only by a token with all her claims', async (t) => {
+test('an owner whom no node has named is shown only by an accepted token with all her claims', async (t) => {
   const store = memoryStore(itemsOf(OWNERLESS));
-  const { open } = await device(t, store);
+  const { node, open } = await device(t, store);
   const part = memoryStore();
   const first = open({ store: part, storeKey: 'k', token: tokenWith({ sub: 'app', badge: 1 }) });
   await eventually('an owner', () => [...part.items.values()].some((text) => text.includes('badge')));
   await first.close();
   store.items.set(keysOf(store, 'session')[0], [...part.items.values()].find((text) => text.includes('badge')));
-  for (const [badge, want] of [[2, NOTHING], [1, WHOLE]]) {
+  Object.assign(node, { namesUsers: false, namesClaim: false, isDown: false });
+  for (const [badge, want] of [[2, ''], [1, 'refused']]) {
     const k = open({ storeKey: `user ${badge}`, token: tokenWith({ sub: 'app', badge, exp: 1 }) });
+    await once(k, 'live');
     await opened(k);
-    await eventually(`badge ${badge}`, () => k.shows() === want);
+    await eventually(`badge ${badge}`, () => k.refused.map((p) => p.mid).join() === want);
   }
 });
 
-test("a late move keeps the key's own newer list, and sends the older publishes first", async (t) => {
+test("a late move keeps the key's own newer list, and refuses the older publishes", async (t) => {
   const store = memoryStore();
   const { node, open, client } = await device(t, store);
   node.isDown = false;
@@ -226,7 +231,9 @@ test("a late move keeps the key's own newer list, and sends the older publishes 
   node.refuse = () => void texts.add(store.items.get(list).includes('secret'));
   node.isDown = false;
   await acked;
-  assert.deepEqual([node.pubs.filter((op) => op.subject === '/t/note').map((op) => op.mid), [...texts]], [['first', 'second', 'third'], [false]]);
+  assert.deepEqual([node.pubs.filter((op) => op.subject === '/t/note').map((op) => op.mid), [...texts]], [['third'], [false]]);
+  await eventually('the refusals', () => k.refused.length === 4);
+  assert.deepEqual(k.refused.slice(1).map((p) => [p.value, p.error.code]), [['first', 'uncertain'], ['second', 'uncertain'], [2, 'uncertain']]);
 });
 
 test('an open list takes its rows from a late move, and resumes from there', async (t) => {
@@ -238,10 +245,63 @@ test('an open list takes its rows from a late move, and resumes from there', asy
   unkey(store.items);
   node.isDown = true;
   const k = open({ storeKey: 'a@example.com', token: () => sleep(600, jwt('anna')) });
-  await eventually('her row', () => k.shows() === 'anna |  | ');
+  node.holds = true;
   node.isDown = false;
+  await eventually('her row', () => k.shows() === 'anna |  | ');
+  node.holds = false;
   await eventually('live', () => k.list('/t/*').get().isLive);
   assert.ok(node.subs.at(-1).resume);
+});
+
+test('a crash at any call of the move does not change what becomes of the publishes', async (t) => {
+  const { open, client } = await device(t);
+  const inUse = [...itemsOf('a key and an owner')].filter(([key]) => key.includes('/session/'));
+  for (let at = 1, hasMoved = false; !hasMoved; at++) {
+    const items = new Map([...inUse, ...itemsOf(OWNED)]);
+    let calls = 0;
+    const dying = client({ store: memoryStore(items, async () => assert.ok(++calls < at)), storeKey: 'anna', token: jwt('anna') });
+    await opened(dying).catch(() => {});
+    await dying.close();
+    hasMoved = !keyless(items).size;
+    const anna = open({ store: memoryStore(items), storeKey: 'anna', token: failing });
+    await eventually(`handed back after call ${at}`, () => anna.shows() === HANDED_BACK);
+    await anna.close();
+  }
+});
+
+for (const name of [OWNED, OWNERLESS]) {
+  test(`${name}: a move that 0.12.0 has begun completes, also to a key that is not the owner's id`, async (t) => {
+    const items = itemsOf(name);
+    items.set('tidewire//session/moving', '{"format":2,"user":"17"}');
+    items.set('tidewire/17/session/s', [...itemsOf(name).values()].findLast((text) => /^{"format":2(}|,"user")/.test(text)));
+    const { open } = await device(t, memoryStore(items));
+    const k = open({ storeKey: 17, token: failing });
+    await eventually('whole', () => k.shows() === wholeOf(name));
+    assert.equal(keyless(items).size, 0);
+  });
+}
+
+test("a moved publish counts as tried since it was made, by the node's clock", async (t) => {
+  const store = memoryStore(itemsOf(OWNED));
+  const made = parseInt(keysOf(store, 'out')[0].split('/out/')[1]);
+  const { node, open } = await device(t, store);
+  const k = open({ storeKey: 'anna', token: jwt('anna') });
+  await eventually('whole', () => k.shows() === WHOLE);
+  assert.equal(await k.withdraw('second'), false);
+  Object.assign(node, { clock: () => Date.now() - 3_600_000, isDown: false });
+  await eventually('sent', () => node.mids.has('second'));
+  const { tried, sent } = node.pubs.find((op) => op.mid === 'second');
+  assert.ok(tried[0] < made - 3_500_000 && tried[1] >= sent, `${tried} for ${made}`);
+});
+
+test("a logout that cannot tell whose the keyless data is deletes the key's part, and fails", async (t) => {
+  const store = memoryStore(itemsOf(OWNED));
+  const { open } = await device(t, store);
+  const k = open({ storeKey: 17, token: () => null });
+  await opened(k);
+  await assert.rejects(k.logout(), { code: 'storage', message: /without a storeKey stays/ });
+  assert.deepEqual(store.items, itemsOf(OWNED));
+  await open({ storeKey: 'ben', token: jwt('ben') }).logout();
 });
 
 // behindProxy returns a WebSocket whose nodes name this user, as after a login by a cookie.

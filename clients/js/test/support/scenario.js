@@ -93,8 +93,8 @@ class Run {
     const [who, what, ...words] = line.split(' ');
     const rest = words.join(' ');
     if (who === 'client' && what === 'refused') return assert.throws(() => this.make(JSON.parse(rest)), { name: 'TypeError', message: /storeKey/ });
-    if (who === 'unkey') return unkey(this.stores.get(what).items);
-    if (who === 'outbox') return this.until(line.slice(7), () => ({ pending: this.client.pending.map((p) => p.mid) }));
+    if (who === 'unkey') return this.unkey(what, words[1]);
+    if (who === 'outbox') return this.until(line.slice(7), () => ({ pending: this.client.pending.map((p) => p.mid), refused: this.client.refused.map((p) => p.mid) }));
     if (who === 'client') return what === 'denied' ? this.expect(this.clientTold, 'client', what, rest) : this.make(JSON.parse(line.slice(7)));
     if (who === 'app') return this.app(what, words);
     if (who === 'requests') return this.until(line.slice(9), () => ({ queued: this.mids('queued'), sent: this.mids('sent') }));
@@ -134,6 +134,12 @@ class Run {
     s.wasLive = false;
   }
 
+  unkey(name, into = name) {
+    const { items } = this.stores.get(name);
+    unkey(items);
+    for (const [key, text] of [...items]) this.stores.get(into).items.set(key, text);
+  }
+
   mids(state) {
     return this.client.pending.filter((p) => p.state === state).map((p) => p.mid);
   }
@@ -157,7 +163,7 @@ class Run {
     const o = JSON.parse(json.join(' ') || '{}');
     if (!this.client) this.make({});
     if (what === 'close') return this.client.close().then(() => this.subs.forEach((s) => s.told.push(['closed', {}])));
-    if (what === 'logout') return this.client.logout();
+    if (what === 'logout') return name === 'refused' ? assert.rejects(this.client.logout(), { code: 'storage' }) : this.client.logout();
     if (what === 'begins' && name === 'pause') {
       const queue = new Queue();
       this.pubs.set(subject, queue);
