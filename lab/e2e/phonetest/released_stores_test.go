@@ -73,18 +73,20 @@ b refused {"code":"stored"}
 const login = `n1 > {"op":"auth","id":"$1","token":"$_"}
 n1 < {"op":"authed","id":"$1","expires":null,"user":"anna"CLAIM}`
 
-// Ben's token function fails. He gets nothing, and his logout deletes nothing.
+// Ben's token function fails. He gets nothing, and his logout deletes nothing. It fails unless a marker shows that the
+// data is another key's.
 const benOpens = `
 client {"nodes":["n9"],"store":"phone","key":"ben","tokens":["throw"]}
 outbox {"pending":[],"refused":[]}
-app logout
+app logout his
+his logged_out {}
 `
 
 // Anna has everything without a network and without a token.
 const annaOpens = `
 client {"nodes":["n9"],"store":"phone","key":"anna","tokens":["throw"],"replies":"/replies/anna"}
 outbox {"pending":PENDING,"refused":REFUSED}
-requests {"queued":["q"],"sent":SENT}
+requests {"queued":QUEUED,"sent":SENT}
 app list l /k/*
 l has {"values":ROWS}
 store keyless none
@@ -100,8 +102,15 @@ n1 < {"op":"acked","id":"$2","partition":0,"offset":2}
 n1 > {"op":"pub","id":"$3","subject":"/chat/1","text":"b","mid":"b","sent":"$_"}
 `
 
-const annaGetsHerReply = `
+// The publishes without an owner are refused, so the client connects only for the reply.
+const annaListens = `
+client {"nodes":["n1"],"store":"phone","key":"anna","replies":"/replies/anna"}
 app listen heard
+n1 accept
+n1 welcome {"now":5000000}
+`
+
+const annaGetsHerReply = `
 n1 > {"op":"sub","id":"$4","subject":"/replies/anna/r","state":true}
 n1 < {"op":"subbed","id":"$4","subject":"/replies/anna/r","at":[[0,0,0]],"state":true}
 n1 < {"op":"msg","subject":"/replies/anna/r","pos":[0,1,1],"ts":1,"data":"done"}
@@ -116,6 +125,7 @@ func (o oldApp) script(parts ...string) string {
 	if o.isOffline {
 		words = []string{"PENDING", `["a","b","q"]`, "REFUSED", "[]", "SENT", "[]", "ROWS", "[]", "TRIED", ""}
 	}
+	words = append(words, "QUEUED", `["q"]`)
 	var tokens, auth, claim string
 	if strings.HasPrefix(o.token, "$jwt") {
 		claim = `,"user_claim":["sub"]`
@@ -142,16 +152,20 @@ func TestReleasedStores(t *testing.T) {
 			}
 			return s
 		}
+		hasBenLoggedOut := func() bool { return a.said("his")[0].Fields["ok"] == true }
 		for name, o := range oldApps {
-			parts := []string{"store from " + name}
-			if o.token != "" { // A store without an owner goes to the first key.
-				parts = append(parts, benOpens)
+			if o.token == "" { // A store without an owner goes to the first key, but its publishes may be a guest's.
+				refusing := strings.NewReplacer("PENDING", `["r"]`, "REFUSED", `["x","a","b","q"]`, "QUEUED", "[]")
+				run(name, o.script("store from "+name, refusing.Replace(annaOpens), annaListens, annaGetsHerReply))
+				continue
 			}
-			parts = append(parts, annaOpens, annaSends)
+			parts := []string{"store from " + name, benOpens, annaOpens, annaSends}
 			if !o.isOffline {
-				parts = append(parts, annaGetsHerReply)
+				parts = append(parts, "app listen heard", annaGetsHerReply)
 			}
-			run(name, o.script(parts...))
+			if run(name, o.script(parts...)); hasBenLoggedOut() {
+				t.Errorf("%s: Ben's logout has left data that may be his, without saying so", name)
+			}
 		}
 
 		// The store fails for ever from one call on, which leaves the files as a crash before that call does.
@@ -160,9 +174,16 @@ client {"nodes":["n9"],"store":"phone","key":"anna","faulty":true,"faults":{"fau
 client denied {"code":"storage"}
 app close
 store keyless noted`
-		calls := 0
+		calls, isMarked := 0, false
 		for run(fmt.Sprint("crash-", calls), oldApps["jwt"].script(fmt.Sprintf(crash, calls), benOpens, annaOpens)).hadKeyless {
+			if isMarked && !hasBenLoggedOut() {
+				t.Errorf("Ben's logout fails after %d calls, although the move had begun before", calls)
+			}
+			isMarked = hasBenLoggedOut()
 			calls++
+		}
+		if !isMarked || !hasBenLoggedOut() {
+			t.Error("Ben's logout fails although the data is shown to be Anna's")
 		}
 		if files := keylessItems(releasedStore(l, "jwt")); calls < 3*len(files) {
 			t.Errorf("the move of %d files has ended after only %d calls", len(files), calls)

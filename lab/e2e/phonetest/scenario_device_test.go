@@ -58,12 +58,12 @@ func (s *scenario) fileName(name string) string {
 	return tag + name
 }
 
-// unkey renames the entries of a store's only key, as if a release without keys had written them.
-func unkey(store string) error {
+// unkey renames the entries of a store's only key, as if a release without keys had written them to the store into.
+func unkey(store, into string) error {
 	entries, err := os.ReadDir(store)
 	for _, entry := range entries {
 		plain := keyTag.ReplaceAllString(entry.Name(), "")
-		err = errors.Join(err, os.Rename(filepath.Join(store, entry.Name()), filepath.Join(store, plain)))
+		err = errors.Join(err, os.Rename(filepath.Join(store, entry.Name()), filepath.Join(into, plain)))
 	}
 	return err
 }

@@ -168,10 +168,11 @@ func (s *scenario) do(line string) error {
 	case who == "client":
 		s.connect(s.parse(what + rest))
 	case who == "unkey":
-		return unkey(filepath.Join(s.folder, what))
-	case line == "app logout":
+		into := cmp.Or(strings.TrimPrefix(rest, "into "), what)
+		return unkey(filepath.Join(s.folder, what), filepath.Join(s.folder, into))
+	case line == "app logout" || line == "app logout refused":
 		s.command("logout", "logout")
-		return s.expect("logout", "logged_out", object{"ok": true})
+		return s.expect("logout", "logged_out", object{"ok": rest == ""})
 	case who == "token" && what != "hangs":
 		return s.setToken(what)
 	case who == "store":
