@@ -149,6 +149,14 @@ func (s *scenario) awaitOutbox(want object) {
 	})
 }
 
+// fillOutbox makes as many publishes as an outbox takes, and waits until they are stored.
+func (s *scenario) fillOutbox(subject string) {
+	for i := range 1000 {
+		s.app.tell("pub", fmt.Sprint("filling-", i), subject, object{"text": "x"})
+	}
+	s.app.do("pending", "outbox", "", nil)
+}
+
 // awaitRequests waits until the requests that are queued and sent have these mids.
 func (s *scenario) awaitRequests(want object) {
 	s.app.untilRight("to have the requests "+text(want), func() error { return s.vars.match(want, s.app.requests()) })

@@ -159,6 +159,8 @@ func (s *scenario) do(line string) error {
 		return err
 	case who == "client" && what == "denied":
 		return s.denied(s.parse(rest))
+	case who == "client" && what == "failed":
+		return s.failed(s.parse(rest))
 	case who == "client" && what == "faultless":
 		if errs := s.app.said("client", "error"); len(errs) > 0 {
 			return fmt.Errorf("the app got %v", errs[0])
@@ -186,6 +188,8 @@ func (s *scenario) do(line string) error {
 	case who == "app" && what == "begins":
 		verb, name, _ := strings.Cut(rest, " ")
 		s.app.tell(verb, name, "", object{"wait": false})
+	case who == "app" && what == "fills":
+		s.fillOutbox(rest)
 	case who == "app" && what == "lists":
 		return s.openLists(rest)
 	case who == "app":
@@ -316,6 +320,21 @@ func (s *scenario) denied(want object) error {
 	for begun := time.Now(); time.Since(begun) < waitTime; {
 		if got := s.next("client"); got.What == "error" && s.vars.match(want, got.Fields) == nil {
 			return nil
+		}
+	}
+	return errNever
+}
+
+// failed waits for the client's error about a publish. These clients also report those that are kept as refused, so it
+// skips the errors with another mid.
+func (s *scenario) failed(want object) error {
+	if want["text"] != nil {
+		want["data"] = want["text"]
+		delete(want, "text")
+	}
+	for begun := time.Now(); time.Since(begun) < waitTime; {
+		if got := s.next("client"); got.What == "error" && got.Fields["mid"] == want["mid"] {
+			return s.vars.match(want, got.Fields)
 		}
 	}
 	return errNever
