@@ -87,6 +87,7 @@ final class Tidewire {
       report: _report,
       warnings: Warnings(onWarning),
       onLimit: (subject, {required isTemporary}) => _outbox.noteLimit(subject, isTemporary: isTemporary),
+      onSkew: (skew) => _skew = skew,
       onPermitted: () => _holds.retry(),
     );
     _links = Links(settings, resend: _resend);
@@ -114,11 +115,16 @@ final class Tidewire {
   final _unheard = Queue<TidewireException>();
   final _lifecycle = Lifecycle();
   final _closing = Completer<void>();
+  int? _skew; // This is the clock of the node that told its time last, minus the device's.
   Timer? _phaseLimit;
   Completer<void>? _pausing; // It completes when a pause has ended, or will not take place.
   Completer<void>? _lastSends; // It completes when a close has sent the publishes that waited for subscriptions.
 
   bool get _isClosed => _lifecycle.phase == Phase.closed;
+
+  /// The current time by the node's clock, in unix milliseconds like a record's `timestamp`. It is null until the first
+  /// connection, and goes on while the client is offline.
+  int? get nodeTime => _skew == null ? null : clock().millisecondsSinceEpoch + _skew!;
 
   /// What the client copes with by itself, and each refused publish, also one of an earlier process.
   ///
@@ -264,8 +270,8 @@ final class Tidewire {
   /// It is sent after the start of the [records] that have a listener by now, so these get the record.
   ///
   /// The value is [data] as JSON, [text] or [bytes]. Without any, the record deletes its key. The same [mid] is the
-  /// same record; the default is random. After [expires] it is [refused] instead of sent.
-  /// Fails with a [TidewireException].
+  /// same record; the default is random. After [expires] it is [refused] instead of sent, and a node refuses an attempt
+  /// that reaches it later. Fails with a [TidewireException].
   Future<Acked> publish(
     String subject, {
     Object? data,

@@ -9,6 +9,7 @@ import 'identity.dart';
 import 'lateness.dart';
 import 'login.dart';
 import 'op.dart';
+import 'pipeline.dart';
 import 'replaceable.dart';
 import 'transport.dart';
 import 'warnings.dart';
@@ -24,6 +25,7 @@ typedef Settings =
       void Function(TidewireException) report,
       Warnings warnings,
       void Function(String subject, {required bool isTemporary}) onLimit,
+      void Function(int) onSkew, // A node has told its time.
       void Function() onPermitted, // A list that was forbidden is live again.
     });
 
@@ -91,6 +93,9 @@ final class Link {
 
   /// The cluster's clock minus the device's, in milliseconds. Null: the node runs a release that does not tell its time.
   int? skew;
+
+  /// Each `welcome` replaces it.
+  var pipeline = Pipeline(isSupported: false);
 
   /// When the last frame came. It is the time of day, because a stopwatch stands still while the device sleeps.
   var heardAt = clock();
@@ -352,7 +357,7 @@ final class Link {
   void _handle(String frame, Op op) {
     if (const {'live', 'acked', 'hb'}.contains(op['op'])) _hasServed = true;
     if (op['op'] == 'welcome') skew = null;
-    if (op['now'] case final int now) skew = now - clock().millisecondsSinceEpoch;
+    if (op['now'] case final int now) _settings.onSkew(skew = now - clock().millisecondsSinceEpoch);
     _settings.warnings.addAll(op);
     if (op['id'] case final int id) return _answers.remove(id)?.call(op);
     switch (op['op']) {
@@ -384,6 +389,7 @@ final class Link {
     lateness ??= Lateness(_tellLateness);
     if (op case {'version': 1, 'heartbeat_ms': final int heartbeat, 'max_frame_bytes': final int most}) {
       maxFrameBytes = most;
+      pipeline = Pipeline(isSupported: op['pipelining'] == true);
       _maxSilence = Duration(milliseconds: 2 * heartbeat.clamp(1000, 300000));
     } else {
       throw FormatException('$_url does not speak version 1 of the protocol');

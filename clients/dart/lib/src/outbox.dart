@@ -13,6 +13,7 @@ import 'message.dart';
 import 'op.dart';
 import 'outbox_entry.dart';
 import 'outbox_store.dart';
+import 'pipeline.dart';
 import 'publish.dart';
 import 'reply.dart';
 import 'user_store.dart';
@@ -25,7 +26,8 @@ typedef Delivery = void Function(void Function(Reply) give);
 ///
 /// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
 ///    Kafka for a duplicate.
-/// 2. Only the first publish of each subject is in flight. [_sendBehind] is the one exception.
+/// 2. A publish is sent before the answers to earlier ones of its subject only if these are all in flight, and the
+///    [Pipeline] admits it. [_sendWithoutWaiting] is the one exception.
 /// 3. A stored publish is never dropped for a missing or bad token.
 /// 4. The app learns of a refusal, and the next publish to the subject is sent, only once the refusal is stored.
 ///    Otherwise a restart could send the refused publish again.
@@ -70,6 +72,7 @@ final class Outbox implements Rider, ReplyHandler {
   Link get _link => _links.first;
   Login get _login => _links.settings.login;
   Iterable<OutboxEntry> get _queued => _outboxStore.waiting.where((entry) => !entry.isStoredAsSent);
+  bool get _isLastChance => isClosing && !_userStore.exists;
   Set<OutboxEntry> get _all => {..._outboxStore.waiting, ..._adding, ..._heldBack.keys};
 
   List<Pending> get pending => _userStore.isHidden ? [] : [for (final entry in _outboxStore.waiting) entry.pending];
@@ -293,6 +296,7 @@ final class Outbox implements Rider, ReplyHandler {
     final needed = {..._outboxStore.waiting.map((entry) => entry.after).nonNulls};
     bool isAwaited(OutboxEntry entry) => _hasReceiver(entry) || (!entry.isAnswered && needed.contains(entry.mid));
     _watches.update({..._outboxStore.waiting.where((entry) => entry.awaitsReply && isAwaited(entry))});
+    _link.pipeline.retain({..._queued.map((entry) => entry.subject)});
     _queued.isEmpty && _heldBack.isEmpty && !_userStore.isHidden ? _links.leave(_link, this) : _link.add(this);
   }
 
@@ -326,11 +330,14 @@ final class Outbox implements Rider, ReplyHandler {
     }
     if (_reloads > 0 || !_outboxStore.isLoaded) return; // Older entries may be about to be loaded.
     _expire();
-    final subjects = <String>{};
+    final seen = <String>{}, blocked = <String>{};
     for (final entry in _unblocked(_outboxStore.waiting)) {
-      if (subjects.add(entry.subject) && entry.stage == Stage.idle && entry.isActive && !entry.waitsForResume) {
-        _send(entry);
-      }
+      final isBehind = !seen.add(entry.subject);
+      // Only the first unsent entry of a subject is considered, so that attempts are stored and sent in order.
+      if (entry.stage == Stage.sent || !blocked.add(entry.subject)) continue;
+      if (entry.stage != Stage.idle || !entry.isActive || entry.waitsForResume) continue;
+      if (isBehind && (_isLastChance || !_link.pipeline.admits(entry.subject, entry.size))) continue;
+      _send(entry, isBehind: isBehind);
     }
   }
 
@@ -344,47 +351,53 @@ final class Outbox implements Rider, ReplyHandler {
     });
   }
 
-  Future<void> _send(OutboxEntry entry) async {
+  Future<void> _send(OutboxEntry entry, {required bool isBehind}) async {
     if (entry.hasAuthor && _link.hasLost(_login.current)) {
       return _refuse(entry, 'unauthenticated', 'its author is not logged in any more');
     }
     if (entry.isOvertaken) {
       return _refuse(entry, 'unavailable', 'a later publish was sent, so a retry could change their order');
     }
-    if (entry.size + envelope > _link.maxFrameBytes) {
-      return _refuse(entry, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
-    }
+    final pipeline = _link.pipeline;
+    final most = _link.maxFrameBytes - envelope - pipeline.envelope;
+    if (entry.size > most) return _refuse(entry, 'too_large', 'a publish may have $most bytes');
     if (!_watches.allow(entry) || _links.starts.mustWait(entry.wait)) return;
     final generation = _connectionGeneration;
     final skew = _link.skew;
     if (skew == null) return _refuse(entry, 'unavailable', 'the node is too old to recognise a retry: upgrade it');
     final op = entry.attempt(clock().millisecondsSinceEpoch + skew);
+    if (entry.expires case final expires? when pipeline.isSupported) op['expires'] = expires + skew;
+    final attempt = pipeline.begin(entry.subject, entry.size, isBehind: isBehind);
     entry.stage = Stage.storing;
     final isSaved = await _userStore
         .use(() => entry.done.isCompleted ? Future<void>.value() : _outboxStore.save(entry))
         .then((_) => true, onError: (Object _) => false);
-    if (generation != _connectionGeneration || entry.done.isCompleted) return;
-    if (!isSaved || entry.isExpired) {
+    if (generation != _connectionGeneration || entry.done.isCompleted) return attempt.cancel();
+    if (!isSaved || entry.isExpired || attempt.isObsolete) {
+      attempt.cancel();
       entry.undoAttempt();
-      return _retryAfter(entry, _pause);
+      return isSaved && !entry.isExpired ? _requeue(entry) : _retryAfter(entry, _pause);
     }
     entry.stage = Stage.sent;
-    _link.ask(op, (answer) => _answered(entry, answer));
-    if (isClosing && !_userStore.exists) _sendBehind(entry);
+    if (attempt.follows case final id?) op['follows'] = id;
+    attempt.sent(_link.ask(op, (answer) => _answered(entry, attempt, answer)));
+    if (_isLastChance && !isBehind) return _sendWithoutWaiting(entry);
+    if (pipeline.isPipelined(entry.subject)) _advance();
   }
 
   /// Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order.
-  void _sendBehind(OutboxEntry previous) {
+  void _sendWithoutWaiting(OutboxEntry previous) {
     final later = _outboxStore.waiting.skipWhile((entry) => entry != previous).skip(1);
     final next = later.where((entry) => entry.subject == previous.subject && entry.isActive && !entry.isExpired);
     if (next.firstOrNull case final entry? when entry.reply == null && entry.stage == Stage.idle) {
       if (entry.waitsForResume) return;
       previous.isOvertaken = true;
-      _send(entry);
+      _send(entry, isBehind: false);
     }
   }
 
-  void _answered(OutboxEntry entry, Op answer) {
+  void _answered(OutboxEntry entry, Attempt attempt, Op answer) {
+    attempt.answered(isAcked: answer['op'] == 'acked');
     if (answer['op'] == 'acked') {
       if (entry.reply != null) return _awaitReply(entry);
       entry.done.complete(
@@ -401,6 +414,7 @@ final class Outbox implements Rider, ReplyHandler {
     }
     final error = TidewireException.from(answer);
     if (error.code != 'unavailable') entry.undoAttempt();
+    if (error.code == 'skipped') return _requeue(entry);
     if (retryAfter(answer) case final wait?) return _retryAfter(entry, wait);
     if (error.code == 'forbidden' && entry.after != null && entry.forbiddenRetries < _forbiddenRetryMs.length) {
       return _retryAfter(entry, Duration(milliseconds: _forbiddenRetryMs[entry.forbiddenRetries++]));
@@ -416,10 +430,12 @@ final class Outbox implements Rider, ReplyHandler {
   void _retryAfter(OutboxEntry entry, Duration wait) {
     entry.stage = Stage.waiting;
     _expire();
-    _link.later(wait, () {
-      entry.stage = Stage.idle;
-      _advance();
-    });
+    _link.later(wait, () => _requeue(entry));
+  }
+
+  void _requeue(OutboxEntry entry) {
+    entry.stage = Stage.idle;
+    _advance();
   }
 
   void _refuse(OutboxEntry entry, String code, String message) {

@@ -18,6 +18,9 @@ final class Cluster implements Transport {
   final written = <String>{};
   var isReachable = true, forbidsLists = false;
 
+  /// The nodes know `follows`, and refuse some publishes with `rate_limited`, so that others are skipped.
+  var hasPipelining = false;
+
   /// The user may have so many subscriptions on all connections together.
   var quota = 10000;
 
@@ -53,7 +56,7 @@ final class Cluster implements Transport {
     if (!isReachable) throw Exception('no network');
     const limits = {'heartbeat_ms': 300000, 'max_frame_bytes': 9999};
     final socket = ClusterSocket._(this)
-      .._say({'op': 'welcome', 'version': 1, ...limits, 'auth': 'required', 'now': 1000});
+      .._say({'op': 'welcome', 'version': 1, ...limits, 'auth': 'required', 'now': 1000, 'pipelining': hasPipelining});
     sockets.add(socket);
     return socket;
   }
@@ -74,6 +77,7 @@ final class ClusterSocket implements TextSocket {
   /// The value of the key that this connection holds.
   Object? held;
   final _subjects = <Object?>{};
+  final _lastWritten = <Object?, Object?>{}; // This has the id of each subject's last publish that was written.
 
   void _sayReply(String subject) {
     final position = [0, 1, _cluster._replies.indexOf(subject) + 1];
@@ -102,7 +106,14 @@ final class ClusterSocket implements TextSocket {
         _say({'op': 'error', 'id': id, 'code': 'limit', 'retry_ms': 5000});
       case {'op': 'auth', 'id': final id}:
         _say({'op': 'authed', 'id': id, 'user': 'anna'});
+      case {'op': 'pub', 'follows': _} when !_cluster.hasPipelining:
+        throw StateError('a node without pipelining has got $frame');
+      case {'op': 'pub', 'id': final id, 'follows': final previous} when _lastWritten[op['subject']] != previous:
+        _say({'op': 'error', 'id': id, 'code': 'skipped'});
+      case {'op': 'pub', 'id': final id} when _cluster.hasPipelining && _cluster._random.nextInt(8) == 0:
+        _say({'op': 'error', 'id': id, 'code': 'rate_limited', 'retry_ms': 20});
       case {'op': 'pub', 'id': final id, 'mid': final String mid} when !_ops.isClosed:
+        _lastWritten[op['subject']] = id;
         (op['text'] == 'quick' || op['text'] == 'slow' ? _cluster.requests : _cluster.written).add(mid);
         if (op['text'] == 'quick') _cluster.reply(mid);
         _say({'op': 'acked', 'id': id, 'partition': 0, 'offset': 0});

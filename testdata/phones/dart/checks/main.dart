@@ -17,6 +17,7 @@ import 'fakes.dart';
 import 'layers.dart';
 import 'lifecycle.dart';
 import 'model.dart';
+import 'pipelining.dart';
 
 Future<void> main() async {
   final folder = Directory.systemTemp.createTempSync('tidewire');
@@ -46,6 +47,8 @@ Future<void> main() async {
     await aLateTokenCountsUnlessALaterOneHasCome();
     await refusedListsThatOverlapShareTokens();
     await noTimerOutlastsAClose();
+    theWindowFollowsTheLink();
+    noPublishPassesOneThatWillBeSkipped();
     await runModels();
   } finally {
     folder.deleteSync(recursive: true);

@@ -45,7 +45,7 @@ final class _Model {
   final VirtualTime _time;
   final Random _random;
   final _story = <String>[];
-  late final _cluster = Cluster(_random, _log);
+  late final _cluster = Cluster(_random, _log)..hasPipelining = _seed.isEven;
   late final _store = _SlowStore(_cluster.delay);
   final _owed = <String>{}; // These publishes were shown as pending.
   var _published = 0;
@@ -75,6 +75,7 @@ final class _Model {
   Future<List<String>> run() async {
     final steps = <(String, FutureOr<void> Function())>[
       for (var i = 0; i < 3; i++) ('publish', _publish),
+      ('several publishes', _publishSeveral),
       ('requests', _requestSome),
       ('the quota changes', () => _log('${_cluster.quota = _oneOf([1, 2, 3, 6, 100])}')),
       ('the hold changes', _changeHold),
@@ -110,6 +111,7 @@ final class _Model {
     }
     await _heal();
     await _finishRequests();
+    _check(_client.nodeTime! >= 5000000 && _client.nodeTime! <= 5000000 + _time.now, "the node's time is wrong");
     return _story;
   }
 
@@ -201,6 +203,12 @@ final class _Model {
   }
 
   void _publish() => _client.publish('/notes', text: 'note', mid: '${++_published}').ignore();
+
+  void _publishSeveral() {
+    for (var left = _oneOf([3, 20]); left > 0; left--) {
+      _publish();
+    }
+  }
 
   void _keep() {
     final before = _story.length;
