@@ -46,7 +46,7 @@ fun main() {
 private class LifecycleModel(private val seed: Int) {
     private enum class Token { Good, Slow, Null, Throws, Hangs }
 
-    private val world = Simulation(seed)
+    private val world = Simulation(seed).apply { hasPipelining = seed % 2 == 0 }
     private val random = world.random
     private val store = MemoryStore()
     private val published = ArrayList<Pair<String, String>>() // These are the subjects and the message ids.
@@ -67,7 +67,7 @@ private class LifecycleModel(private val seed: Int) {
     private val steps = listOf(
         ::keep, ::keep, ::release, ::release, ::release, ::pause, ::resume, ::publish, ::publish, ::publish,
         ::changeNetwork, ::flightMode, ::cut, ::changeToken, ::recover, ::restart,
-        ::requestSome, ::changeQuota, ::changeHold, ::logInLate,
+        ::requestSome, ::changeQuota, ::changeHold, ::logInLate, ::publishSeveral,
     )
 
     fun run(): List<String> {
@@ -81,6 +81,7 @@ private class LifecycleModel(private val seed: Int) {
             keep()
             recover()
             finishRequests()
+            check(world.now() - checkNotNull(client.nodeTime) in 0..100) { "the node's time is ${client.nodeTime}" }
             val written = world.kafka.map { it.text("subject") to it.text("mid") }
             check(written.groupBy { it.first } == published.groupBy { it.first }) { "Kafka has $written" }
         } catch (e: IllegalStateException) {
@@ -250,6 +251,8 @@ private class LifecycleModel(private val seed: Int) {
         }
         world.advance(0)
     }
+
+    private fun publishSeveral() = repeat(listOf(4, 12).random(random)) { publish() }
 
     private fun changeNetwork() {
         world.isOnline = true

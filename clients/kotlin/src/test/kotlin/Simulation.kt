@@ -52,6 +52,9 @@ internal class Simulation(seed: Int) : Platform {
     var dials = 0
     var isOnline = true
 
+    /** The node knows `follows`, and refuses some publishes with `rate_limited`, so that others are skipped. */
+    var hasPipelining = false
+
     /** The user may have so many subscriptions on all connections together. */
     var quota = 10_000
 
@@ -107,6 +110,7 @@ internal class Simulation(seed: Int) : Platform {
     inner class Wire(private val request: Request, private val listener: WebSocketListener) : WebSocket {
         private val up = Lane()
         private val down = Lane()
+        private val lastWritten = HashMap<String, Long?>() // This has the id of each subject's last written publish.
         val subjects = HashSet<String>()
 
         /** This is the value of the key that the connection holds. */
@@ -121,7 +125,7 @@ internal class Simulation(seed: Int) : Platform {
             connections += this
             val limits = opOf("heartbeat_ms" to 300_000, "max_frame_bytes" to 65_536)
             val welcome = limits.with("op" to "welcome", "version" to 1, "auth" to "required", "now" to now())
-            if (isOnline) say(welcome) else down.carry(::cut)
+            if (isOnline) say(welcome.with("pipelining" to hasPipelining)) else down.carry(::cut)
         }
 
         fun cut() {
@@ -153,10 +157,20 @@ internal class Simulation(seed: Int) : Platform {
                 op.kind == "sub" && isFull -> say(answer.with("op" to "error", "code" to "limit", "retry_ms" to 5000))
                 op.kind == "sub" && (subject.startsWith("/replies/") || subject == "/more") -> watch(subject, answer)
                 op.kind == "auth" -> say(answer.with("op" to "authed", "user" to "anna"))
-                op.kind == "pub" -> say(answer.with("op" to "acked", "partition" to 0, "offset" to write(op)))
+                op.kind == "pub" -> say(publish(op, subject, answer))
                 op.kind == "sub" && op.text("subject") == "/k/*" -> subscribe(op, answer)
                 op.kind == "sub" -> say(answer.with("op" to "error", "code" to "forbidden", "message" to "no"))
             }
+        }
+
+        private fun publish(op: Op, subject: String, answer: Op): Op {
+            val follows = op.number("follows")
+            check(hasPipelining || follows == null) { "a node without pipelining has got $op" }
+            val error = answer.with("op" to "error")
+            if (follows != null && follows != lastWritten[subject]) return error.with("code" to "skipped")
+            if (hasPipelining && random.nextInt(8) == 0) return error.with("code" to "rate_limited", "retry_ms" to 20)
+            lastWritten[subject] = op.number("id")
+            return answer.with("op" to "acked", "partition" to 0, "offset" to write(op))
         }
 
         /** As a real node does for a late retry, it looks for a duplicate only if the publish has `tried`. */

@@ -48,6 +48,10 @@ internal class Connection(
     /** The cluster's clock minus the device's, in milliseconds. Null: the node's release does not tell its time. */
     var skew: Long? = null
 
+    /** The node's `welcome` replaces it. */
+    var pipeline = Pipeline(false, settings.platform.monotonic)
+        private set
+
     /** In unix milliseconds, because the monotonic clock stands still while a phone sleeps. */
     var lastFrameAt = 0L
 
@@ -145,7 +149,10 @@ internal class Connection(
 
     private fun handle(op: Op, size: Int) {
         if (op.kind in SERVICES) hasServed = true
-        op.number("now")?.let { skew = it - settings.platform.now() }
+        op.number("now")?.let {
+            skew = it - settings.platform.now()
+            settings.skew = skew
+        }
         settings.warnings.addAll(op)
         val id = op.number("id")
         when {
@@ -167,6 +174,7 @@ internal class Connection(
         lateness = Lateness(settings.platform, scope, latenessChanged)
         maxSilenceMs = 2 * requireNotNull(op.number("heartbeat_ms")).coerceIn(1000, 300_000)
         maxFrameBytes = requireNotNull(op.number("max_frame_bytes"))
+        pipeline = Pipeline(op.flag("pipelining") == true, settings.platform.monotonic)
         if (token == null && op.text("auth") == "required") {
             throw TidewireException("unauthenticated", "the node needs a token: pass one")
         }

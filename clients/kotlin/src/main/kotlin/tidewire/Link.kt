@@ -22,7 +22,11 @@ internal class Settings(
     val scope: CoroutineScope,
     val warnings: Warnings,
     val report: (TidewireException) -> Unit,
-)
+) {
+    /** This is the clock of the node that told its time last, minus the device's. Any thread may read it. */
+    @Volatile
+    var skew: Long? = null
+}
 
 /** A user of a link: a subscription or the outbox. */
 internal interface Rider {

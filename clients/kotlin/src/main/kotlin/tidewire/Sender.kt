@@ -5,7 +5,8 @@ package tidewire
  *
  * 1. The time of each attempt is stored before the attempt is made. The node needs these times to search Kafka for a
  *    duplicate.
- * 2. Only the first publish of each subject is in flight. [sendBehind] is the one exception.
+ * 2. A publish is sent before the answers to earlier ones of its subject only if these are all in flight, and the
+ *    [Pipeline] admits it. [sendWithoutWaiting] is the one exception.
  * 3. A publish is sent only in its author's name, and a stored publish is never dropped for a missing or bad token.
  * 4. A publish blocks its subject while it waits for the start of an earlier subscription.
  */
@@ -17,10 +18,12 @@ internal class Sender(
 ) : Rider {
     private val settings = links.settings
     private val started = LinkedHashSet<OutboxEntry>() // These entries are being sent on the current connection.
+    private val isLastChance: Boolean get() = outbox.isClosing && !userStore.exists
 
     /** Is called when the sendable entries have changed. */
     fun wake() {
         val sendable = outbox.sendable
+        links.first.ready?.pipeline?.retain(sendable.mapTo(HashSet()) { it.pending.subject })
         if (sendable.isEmpty() && !outbox.hasHeldBack) {
             broke(null)
             links.leave(links.first, this)
@@ -32,19 +35,35 @@ internal class Sender(
 
     override fun opened(connection: Connection) {
         if (outbox.isLoading) return
-        for (entry in outbox.sendable.distinctBy { it.pending.subject }) {
-            if (started.add(entry)) sendAfter(0, connection, entry)
+        val seen = HashSet<String>()
+        val blocked = HashSet<String>()
+        for (entry in outbox.sendable) {
+            val isBehind = !seen.add(entry.pending.subject)
+            // Only the first unsent entry of a subject is considered, so that attempts are stored and sent in order.
+            if (entry.isSent || !blocked.add(entry.pending.subject) || entry in started) continue
+            if (isBehind && !mayFollow(connection, entry)) continue
+            started += entry
+            sendAfter(0, connection, entry)
         }
     }
 
-    private fun sendAfter(ms: Long, connection: Connection, entry: OutboxEntry) {
-        connection.launch(ms) { outbox.enqueue { send(connection, entry) }.await() }
+    private fun mayFollow(connection: Connection, entry: OutboxEntry): Boolean =
+        !isLastChance && connection.pipeline.admits(entry.pending.subject, entry.size)
+
+    private fun sendAfter(ms: Long, connection: Connection, entry: OutboxEntry, mayOvertake: Boolean = false) {
+        connection.launch(ms) { outbox.enqueue { send(connection, entry, mayOvertake) }.await() }
     }
 
-    private suspend fun send(connection: Connection, entry: OutboxEntry) {
+    private suspend fun send(connection: Connection, entry: OutboxEntry, mayOvertake: Boolean) {
         if (!maySend(connection, entry)) return
+        val earlier = outbox.sendable.takeWhile { it != entry }.filter { it.pending.subject == entry.pending.subject }
+        val isBehind = earlier.isNotEmpty() && !mayOvertake
+        if (isBehind && !(earlier.all { it.isSent } && mayFollow(connection, entry))) {
+            started -= entry // The sender is woken again when an earlier entry has its answer.
+            return
+        }
         if (entry.isOvertaken) return outbox.refuse(entry, "unavailable", OVERTAKEN)
-        val most = connection.maxFrameBytes - ENVELOPE
+        val most = connection.maxFrameBytes - ENVELOPE - connection.pipeline.envelope
         if (entry.size > most) return outbox.refuse(entry, "too_large", "a publish may have $most bytes")
         if (!outbox.replies.allow(entry) || links.starts.mustWait(entry.wait, connection)) {
             started -= entry // The sender is woken again when the permission check or the wait ends.
@@ -52,25 +71,42 @@ internal class Sender(
         }
         val skew = connection.skew
             ?: return outbox.refuse(entry, "unavailable", "the node is too old to recognise a retry: upgrade it")
+        storeAndSend(connection, entry, skew, isBehind)
+    }
+
+    private suspend fun storeAndSend(connection: Connection, entry: OutboxEntry, skew: Long, isBehind: Boolean) {
+        val pipeline = connection.pipeline
+        val expires = entry.expiresAt?.takeIf { pipeline.isSupported }?.plus(skew)
         val op = entry.attempt(settings.platform.now() + skew)
+        val attempt = pipeline.begin(entry.pending.subject, entry.size, isBehind)
         if (outboxStore.save(entry).isFailure) {
+            attempt.cancel()
             entry.undoAttempt()
             return sendAfter(STORE_PAUSE_MS, connection, entry)
         }
-        if (!maySend(connection, entry)) return undoAttempt(entry)
+        if (attempt.isObsolete) started -= entry
+        if (!maySend(connection, entry)) {
+            attempt.cancel()
+            return undoAttempt(entry)
+        }
         entry.isSent = true
-        connection.ask(op) { if (it.kind == "acked") acked(entry, it) else failed(connection, entry, it) }
-        if (outbox.isClosing && !userStore.exists) sendBehind(connection, entry)
+        val id = connection.ask(op.with("follows" to attempt.follows, "expires" to expires)) {
+            attempt.answered(isAcked = it.kind == "acked")
+            if (it.kind == "acked") acked(entry, it) else failed(connection, entry, it)
+        }
+        attempt.sent(id)
+        if (isLastChance && !isBehind) return sendWithoutWaiting(connection, entry)
+        if (pipeline.isPipelined(entry.pending.subject)) opened(connection)
     }
 
     /** Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order. */
-    private fun sendBehind(connection: Connection, previous: OutboxEntry) {
+    private fun sendWithoutWaiting(connection: Connection, previous: OutboxEntry) {
         val later = outbox.sendable.dropWhile { it != previous }.drop(1)
             .filter { it.pending.subject == previous.pending.subject }
         val next = later.firstOrNull { it.refusal == null && !it.isExpiredAt(settings.platform.now()) } ?: return
         if (next.reply != null || !started.add(next)) return
         previous.isOvertaken = true
-        sendAfter(0, connection, next)
+        sendAfter(0, connection, next, mayOvertake = true)
     }
 
     /**
@@ -118,6 +154,7 @@ internal class Sender(
         entry.isSent = false
         if (error.code == "unavailable") outbox.repairSoon() else undoAttempt(entry)
         when {
+            error.code == "skipped" -> started -= entry // The repair wakes the sender.
             waitMs != null -> sendAfter(waitMs, connection, entry)
             error.code == "unauthenticated" && settings.login.hasFunction -> awaitToken(connection, entry, error)
             error.code == "forbidden" && entry.after != null && entry.forbiddenRetries < FORBIDDEN_RETRY_MS.size ->

@@ -114,6 +114,12 @@ public class Tidewire internal constructor(
      */
     public val errors: SharedFlow<TidewireException> = reports.asSharedFlow()
 
+    /**
+     * The current time by the node's clock, in unix milliseconds like [Message.timestamp]. It is null until the first
+     * connection, and goes on while the client is offline.
+     */
+    public val nodeTime: Long? get() = settings.skew?.let { platform.now() + it }
+
     /** The publishes and requests that are stored and not answered, oldest first: now, and after each change. */
     public val pending: Flow<List<Pending>> = afterEarlierCalls(outbox.pending)
 
@@ -249,7 +255,8 @@ public class Tidewire internal constructor(
      * The value is [data], [text] or [bytes]. Without any, the record deletes its key.
      *
      * @param mid the same id with the same subject is the same record. The default is random.
-     * @param expires after this time no attempt starts, and the publish is refused with `expired` or `uncertain`.
+     * @param expires after this time no attempt starts, and a node refuses one that reaches it later. The publish then
+     *   ends with `expired` or `uncertain`.
      * @throws TidewireException if it is refused, or the client is closed first.
      */
     public suspend fun publish(
