@@ -1,4 +1,5 @@
 import 'dart:convert';
+import 'dart:typed_data';
 
 import 'cursor.dart';
 import 'op.dart';
@@ -28,6 +29,14 @@ final class Message {
   /// Decoded JSON, a `String` for other text, a `Uint8List` for other bytes, or null.
   Object? get value => _bytes(_op) ?? _op['data'] ?? _op['text'];
 
+  /// The bytes of the value in any of its forms, or null if the record [isNull].
+  ///
+  /// Use them for a binary format, because some of its values happen to be UTF-8 or JSON, and then [value] is decoded.
+  Uint8List? get bytes {
+    final text = _op.containsKey('data') ? rawField(frame, 'data') : _op['text'] as String?;
+    return text == null ? _bytes(_op) : utf8.encode(text);
+  }
+
   /// The record is a tombstone, or [isLeft].
   bool get isNull => _op['null'] == true;
 
@@ -40,7 +49,7 @@ final class Message {
       for (final MapEntry(:key, :value) in all.entries) key: _bytes(value) ?? value,
   };
 
-  static Object? _bytes(Object? json) => switch (json) {
+  static Uint8List? _bytes(Object? json) => switch (json) {
     {'b64': final String text} => base64.decode(text),
     _ => null,
   };

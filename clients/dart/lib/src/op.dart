@@ -16,6 +16,29 @@ Duration? retryAfter(Op op) => switch (op['retry_ms']) {
   _ => null,
 };
 
+/// Returns the text of a field's value in a JSON object. Parsing and encoding it would change numbers and white space.
+String? rawField(String object, String name) {
+  var depth = 0, from = 0, quoted = false, isWanted = false;
+  for (var i = 0; i < object.length; i++) {
+    switch (object[i]) {
+      case r'\':
+        i++;
+      case '"':
+        quoted = !quoted;
+      case '{' || '[' when !quoted:
+        if (depth++ == 0) from = i + 1;
+      case '}' || ']' when !quoted && depth > 1:
+        depth--;
+      case ':' || ',' || '}' when !quoted && depth == 1:
+        final part = object.substring(from, i).trim();
+        if (isWanted) return part;
+        isWanted = object[i] == ':' && part == '"$name"';
+        from = i + 1;
+    }
+  }
+  return null;
+}
+
 /// Returns the texts of the objects in a JSON array. Parsing and encoding them would round large numbers.
 List<String> splitArray(String array) {
   if (!array.startsWith('[') || !array.trimRight().endsWith(']')) throw const FormatException('not a JSON array');

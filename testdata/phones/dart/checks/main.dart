@@ -2,6 +2,7 @@
 library;
 
 import 'dart:async';
+import 'dart:convert';
 import 'dart:io';
 
 import 'package:flutter/widgets.dart';
@@ -41,6 +42,7 @@ Future<void> main() async {
     await encryptedListsAreEvictedByLastUse('${folder.path}/encrypted');
     await aLoginRightAfterTheStartCounts();
     subjectsGiveTheirKeysBack();
+    messagesGiveTheirBytes();
     aRollingRestartSpreadsClients();
     await rootsFollowTheApp();
     await aHandleCutsTheBackoffShort();
@@ -263,6 +265,17 @@ Future<void> aLoginRightAfterTheStartCounts() async {
   await Future<void>.delayed(Duration.zero);
   token = 'fresh';
   expect(await login.token(), 'fresh', 'the token of the first connection');
+}
+
+void messagesGiveTheirBytes() {
+  List<int>? bytesOf(String field) =>
+      Message.parse('{"subject":"/t/1","headers":{"data":"no"},"pos":[0,1,1],$field,"ts":1}').bytes;
+  expect(bytesOf('"b64":"AP8="'), [0, 255], 'the bytes of b64');
+  expect(bytesOf(r'"text":"\bé"'), [8, 0xc3, 0xa9], 'the bytes of a text');
+  expect(bytesOf('"null":true'), null, 'the bytes of a tombstone');
+  for (final json in ['null', '1e5', '"data"', r'{"a": [12345678901234567890123, "\u0041\"},"]}']) {
+    expect(bytesOf('"data":$json'), utf8.encode(json), 'the bytes of $json');
+  }
 }
 
 void subjectsGiveTheirKeysBack() {
