@@ -37,7 +37,7 @@ install() {
 build() {
   rm -rf "$target" "$example"
   maven -f "$here" -Pchecks -DskipTests install
-  for test in LayersTestKt OwnerTestKt StoredListsTestKt ConnectTestKt PipelineTestKt LifecycleModelKt; do java "${quick[@]}" -cp "$classes" "$test"; done
+  for test in BytesTestKt LayersTestKt OwnerTestKt StoredListsTestKt ConnectTestKt PipelineTestKt LifecycleModelKt; do java "${quick[@]}" -cp "$classes" "$test"; done
 }
 
 driver() {

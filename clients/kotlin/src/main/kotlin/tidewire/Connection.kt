@@ -25,7 +25,7 @@ internal class Connection(
     private val settings: Settings,
     private val url: HttpUrl,
     private val opened: (Connection) -> Unit,
-    private val heard: (Op, size: Int) -> Unit,
+    private val heard: (Op, frame: String) -> Unit,
     private val latenessChanged: () -> Unit,
 ) {
     private lateinit var socket: Socket
@@ -83,7 +83,7 @@ internal class Connection(
                 val frame = next.getOrNull() ?: break
                 lateness?.check()
                 lastFrameAt = settings.platform.now()
-                handle(parseOp(frame), frame.length)
+                handle(parseOp(frame), frame)
                 yield()
             }
             closeCode = socket.closeCode
@@ -147,7 +147,7 @@ internal class Connection(
         return Job(scope.coroutineContext.job).also { renewal = it }
     }
 
-    private fun handle(op: Op, size: Int) {
+    private fun handle(op: Op, frame: String) {
         if (op.kind in SERVICES) hasServed = true
         op.number("now")?.let {
             skew = it - settings.platform.now()
@@ -165,7 +165,7 @@ internal class Connection(
                 val named = (op["nodes"] as? JsonArray).orEmpty().take(16).map { nodeUrl(it.jsonPrimitive.content) }
                 hints = named.filterNotNull().filter { it.isHttps || !url.isHttps } // never away from TLS
             }
-            else -> heard(op, size)
+            else -> heard(op, frame)
         }
     }
 

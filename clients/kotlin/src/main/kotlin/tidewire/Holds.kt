@@ -204,7 +204,7 @@ internal class Holds(private val links: Links) : Rider {
         }
     }
 
-    override fun heard(op: Op, size: Int) {
+    override fun heard(op: Op, frame: String) {
         if (op.kind != "unheld") return
         val key = keys[op.text("subject")] ?: return
         val reason = "${op.text("reason")}"

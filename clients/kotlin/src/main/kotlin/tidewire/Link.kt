@@ -39,8 +39,8 @@ internal interface Rider {
     /** The cluster refuses the connection or a request for now. It is tried again. */
     fun putOff(error: TidewireException) {}
 
-    /** An op of so many characters has come that answers no request. Throws if it breaks the protocol. */
-    fun heard(op: Op, size: Int) {}
+    /** An op has come that answers no request. Throws if it breaks the protocol. */
+    fun heard(op: Op, frame: String) {}
 
     /** The lateness of the connection has changed, or the node has sent `stale` or `fresh` for this rider. */
     fun freshnessChanged() {}
@@ -185,7 +185,7 @@ internal class Link(
         riders.toList().forEach { it.opened(connection) }
     }
 
-    private fun heard(op: Op, size: Int) = riders.toList().forEach { it.heard(op, size) }
+    private fun heard(op: Op, frame: String) = riders.toList().forEach { it.heard(op, frame) }
 
     private fun latenessChanged() = riders.toList().forEach { it.freshnessChanged() }
 

@@ -22,8 +22,13 @@ public sealed class Valued(internal val op: Op) {
     /** The value, if it is other text, or JSON that is nested more than 128 deep. */
     public val text: String? get() = op.text("text")
 
-    /** The value, if it is not text. */
-    public val bytes: ByteString? get() = op.text("b64")?.decodeBase64()
+    /**
+     * The bytes of the value in any of its forms, or null for a deletion. Use them for a binary format, because some of
+     * its values happen to be [text] or [data].
+     */
+    public val bytes: ByteString? get() = op.text("b64")?.decodeBase64() ?: (text ?: dataText)?.encodeUtf8()
+
+    internal open val dataText: String? get() = data?.toString()
 
     public val headers: Map<String, ByteString>
         get() = (op["headers"] as? JsonObject).orEmpty().mapValues { (_, value) ->
@@ -44,7 +49,11 @@ public sealed class Valued(internal val op: Op) {
 internal val tolerantJson: Json = Json { ignoreUnknownKeys = true }
 
 /** A record of Kafka. */
-public class Message internal constructor(op: Op) : Valued(op) {
+public class Message internal constructor(op: Op, frame: String) : Valued(op) {
+    private val frame = frame.takeIf { "data" in op } // Only the frame has the exact text of a JSON value.
+
+    override val dataText: String? get() = frame?.let { rawField(it, "data") }
+
     public val position: Position = parsePosition(op["pos"])
 
     /** Kafka's timestamp, in unix milliseconds. */
@@ -56,8 +65,8 @@ public class Message internal constructor(op: Op) : Valued(op) {
     /** The record exists, but does not match the filter any more. */
     public val isLeft: Boolean get() = op.flag("left") == true
 
-    /** Returns the protocol's `msg`. */
-    override fun toString(): String = op.toString()
+    /** Returns the protocol's `msg`, in one line. */
+    override fun toString(): String = frame?.takeIf { '\n' !in it && '\r' !in it } ?: op.toString()
 
     override fun equals(other: Any?): Boolean =
         other is Message && other.position == position && other.subject == subject && other.op == op
@@ -66,6 +75,6 @@ public class Message internal constructor(op: Op) : Valued(op) {
 
     public companion object {
         /** Reads the protocol's `msg`, for example to make a message for a preview. */
-        public fun parse(frame: String): Message = Message(parseOp(frame))
+        public fun parse(frame: String): Message = Message(parseOp(frame), frame)
     }
 }

@@ -50,6 +50,30 @@ internal fun nestedIn(text: String): List<Nested> = buildList {
     require(depth == 0) { "not JSON" }
 }
 
+/** Returns the text of a field's value in a JSON object. Parsing and encoding it would change white space. */
+internal fun rawField(text: String, name: String): String? {
+    var depth = 0
+    var from = 0
+    var isQuoted = false
+    var isEscaped = false
+    var isWanted = false
+    for ((i, c) in text.withIndex()) {
+        when {
+            isEscaped || c == '\\' -> isEscaped = !isEscaped
+            isQuoted || c == '"' -> isQuoted = isQuoted != (c == '"')
+            c in "{[" -> if (depth++ == 0) from = i + 1
+            c in "}]" && depth > 1 -> depth--
+            c in ":,}" && depth == 1 -> {
+                val part = text.substring(from, i).trim()
+                if (isWanted) return part
+                isWanted = c == ':' && part == "\"$name\""
+                from = i + 1
+            }
+        }
+    }
+    return null
+}
+
 /** Returns an object with those fields that are not null. */
 internal fun opOf(vararg fields: Pair<String, Any?>): Op =
     JsonObject(fields.filter { it.second != null }.associate { (name, value) -> name to jsonOf(value) })

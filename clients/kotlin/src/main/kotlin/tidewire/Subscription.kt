@@ -115,15 +115,15 @@ internal abstract class Subscription(protected val links: Links, val subject: St
         onBreak()
     }
 
-    override fun heard(op: Op, size: Int) {
+    override fun heard(op: Op, frame: String) {
         val before = at?.takeIf { isAccepted } ?: return
         val about = op.text("subject") ?: return
         if (if (op.kind == "msg") !covers(subject, about) else about != subject) return
         when (op.kind) {
             "msg" -> {
-                val message = Message(op)
+                val message = Message(op, frame)
                 if (before.has(message.position)) return
-                onMessage(message, before.put(listOf(message.position)).also { at = it }, size)
+                onMessage(message, before.put(listOf(message.position)).also { at = it }, frame.length)
             }
             "live", "at", "gap" -> onProgress(op, before.after(op).also { at = it })
             "unsubbed" -> ended("${op.text("reason")}", op.retryMs)
