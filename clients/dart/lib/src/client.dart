@@ -1,8 +1,8 @@
 import 'dart:async';
-import 'dart:collection';
 
 import 'cursor.dart';
 import 'environment.dart';
+import 'error_reports.dart';
 import 'escape.dart';
 import 'event.dart';
 import 'exception.dart';
@@ -72,7 +72,7 @@ final class Tidewire {
     _userStore = UserStore(
       store == null ? null : StorePart(store, _orNull(storeKey)),
       _login,
-      report: _report,
+      report: _errors.report,
       onSwitch: _switchUser,
       onLock: _replaceOutbox,
       onClaim: () => _outbox.notePossibleLoss(),
@@ -84,7 +84,7 @@ final class Tidewire {
       maxBackoff: maxBackoff,
       login: _login,
       transport: transport ?? defaultTransport(),
-      report: _report,
+      report: _errors.report,
       warnings: Warnings(onWarning),
       onLimit: (subject, {required isTemporary}) => _outbox.noteLimit(subject, isTemporary: isTemporary),
       onSkew: (skew) => _skew = skew,
@@ -93,7 +93,7 @@ final class Tidewire {
     _links = Links(settings, resend: _resend);
     _listCache = ListCache(_userStore);
     _lists = Lists(_links, _listCache, _publish);
-    _outbox = Outbox(_links, _listCache, _replyListeners, _heldBack, _outboxChanged);
+    _outbox = Outbox(_links, _listCache, _replyListeners, _heldBack, _errors, _outboxChanged);
   }
 
   static const _closed = TidewireException('closed', 'the client is closed');
@@ -111,8 +111,7 @@ final class Tidewire {
   final _records = <Records>{};
   final _replyListeners = <Sink<Delivery>>{};
   late final _holds = Holds(_links);
-  late final StreamController<TidewireException> _errors = StreamController.broadcast(onListen: _reportUnheard);
-  final _unheard = Queue<TidewireException>();
+  final _errors = ErrorReports();
   final _lifecycle = Lifecycle();
   final _closing = Completer<void>();
   int? _skew; // This is the clock of the node that told its time last, minus the device's.
@@ -126,25 +125,11 @@ final class Tidewire {
   /// connection, and goes on while the client is offline.
   int? get nodeTime => _skew == null ? null : clock().millisecondsSinceEpoch + _skew!;
 
-  /// What the client copes with by itself, and each refused publish, also one of an earlier process.
+  /// What the client copes with by itself, and each publish that fails, with its content. That includes one of an
+  /// earlier process, and one that a full outbox does not take, but none that you withdraw or that stays in the store.
   ///
-  /// Refusals, `storage` and `other_user` wait for the next listener if nobody has heard them: the last 1,000.
+  /// Failed publishes, `storage` and `other_user` wait for the next listener if nobody has heard them: the last 1,000.
   Stream<TidewireException> get errors => _errors.stream;
-
-  void _report(TidewireException error) {
-    if (_errors.isClosed) return;
-    if (_errors.hasListener) return _errors.add(error);
-    // A store that keeps failing must not push out the refusals.
-    final isNews = !_unheard.any((old) => old.message == error.message);
-    if (error.mid != null || (isNews && const {'storage', 'other_user'}.contains(error.code))) _unheard.add(error);
-    if (_unheard.length > 1000) _unheard.removeFirst();
-  }
-
-  void _reportUnheard() {
-    while (_unheard.isNotEmpty) {
-      _errors.add(_unheard.removeFirst());
-    }
-  }
 
   void _switchUser({required bool mustReconnect}) {
     if (_isClosed) return _links.pause();
@@ -164,7 +149,7 @@ final class Tidewire {
     _outbox.stop();
     if (_userStore.isLocked && _login.isSteady) _outbox.removeForeign();
     _outbox.end('other_user', 'another user has logged in before the answer');
-    _outbox = Outbox(_links, _listCache, _replyListeners, _heldBack, _outboxChanged);
+    _outbox = Outbox(_links, _listCache, _replyListeners, _heldBack, _errors, _outboxChanged);
     _outboxChanged();
   }
 
@@ -286,8 +271,11 @@ final class Tidewire {
   Future<Acked> _publish(Op op, Duration? expires) => _add(OutboxEntry(op, _deadline(expires)));
 
   Future<T> _add<T>(OutboxEntry entry) async {
-    if (_isClosed) throw entry.failure(_closed.code, _closed.message);
-    return await _outbox.add(entry..waitsForResume = _lifecycle.isPaused) as T;
+    entry
+      ..waitsForResume = _lifecycle.isPaused
+      ..isFromLossListener = _errors.isReportingLoss;
+    _isClosed ? _outbox.lose(entry, _closed.code, _closed.message) : _outbox.add(entry);
+    return await entry.done.future as T;
   }
 
   static int? _deadline(Duration? wait) => wait == null ? null : clock().add(wait).millisecondsSinceEpoch;
@@ -494,11 +482,11 @@ final class Tidewire {
       await _userStore.close();
       if (wipe) await _userStore.wipe();
     } finally {
-      await _outbox.end('closed', 'the client was closed before the answer');
+      await _outbox.end('closed', 'the client was closed before the answer', isLogout: wipe);
       _login.close();
       if (wipe && !_outboxChanges.isClosed) _outboxChanges.add(null);
       _outboxChanges.close().ignore();
-      _errors.close().ignore();
+      _errors.close();
     }
   }
 

@@ -3,6 +3,7 @@ import 'dart:math';
 
 import 'cursor.dart';
 import 'environment.dart';
+import 'error_reports.dart';
 import 'exception.dart';
 import 'identity.dart';
 import 'link.dart';
@@ -36,8 +37,9 @@ typedef Delivery = void Function(void Function(Reply) give);
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 /// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
 /// 8. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
+/// 9. Each failure is also an error of the client, unless the app has caused it or the publish stays in the store.
 final class Outbox implements Rider, ReplyHandler {
-  Outbox(this._links, ListCache listCache, this._listeners, this._heldBack, this._onChange)
+  Outbox(this._links, ListCache listCache, this._listeners, this._heldBack, this._errors, this._onChange)
     : _userStore = listCache.userStore,
       _outboxStore = OutboxStore(listCache) {
     _userStore.runWithRetry(_load);
@@ -58,6 +60,7 @@ final class Outbox implements Rider, ReplyHandler {
   final OutboxStore _outboxStore;
   final Set<Sink<Delivery>> _listeners; // They receive the replies to requests without a caller.
   final Map<OutboxEntry, Identity> _heldBack; // These entries wait for a node to name their author.
+  final ErrorReports _errors;
   final void Function() _onChange;
   late final _watches = Watches(_links, this);
   final _adding = <OutboxEntry>{}; // These entries are not stored yet.
@@ -116,15 +119,13 @@ final class Outbox implements Rider, ReplyHandler {
     _userStore.runWithRetry(_load);
   }
 
-  Future<Object> add(OutboxEntry entry) {
-    if (_isStopped) return Future.error(entry.failure('closed', 'the client is closed'));
-    if (entry.size > maxEntryBytes) {
-      return Future.error(entry.failure('too_large', 'a publish may have at most $maxEntryBytes bytes'));
-    }
+  void add(OutboxEntry entry) {
+    if (_isStopped) return lose(entry, 'closed', 'the client is closed');
+    if (entry.size > maxEntryBytes) return lose(entry, 'too_large', 'a publish may have at most $maxEntryBytes bytes');
     _dropAbandoned();
     final all = _all;
     if (all.length >= maxEntries || sizeOf(all) + entry.size > maxEntryBytes) {
-      return Future.error(entry.failure('queue_full', '${all.length} publishes wait: try later'));
+      return lose(entry, 'queue_full', '${all.length} publishes wait: try later');
     }
     entry.wait = _links.starts.newWait();
     _userStore.awaitsNode ? _heldBack[entry] = _login.current : _adding.add(entry);
@@ -132,7 +133,13 @@ final class Outbox implements Rider, ReplyHandler {
     _login.start(); // The token is fetched now, so that the entry gets an author even if no connection is attempted.
     noteAuthor();
     _adding.contains(entry) ? _store(entry) : _advance();
-    return entry.done.future;
+  }
+
+  /// Fails a publish that is neither kept as refused nor stored. An app that does not await it learns of that too.
+  void lose(OutboxEntry entry, String code, String message) {
+    final error = entry.failure(code, message);
+    entry.done.completeError(error);
+    if (!entry.isFromLossListener) _errors.reportLoss(error);
   }
 
   /// Stores the entries that were held back for the user whom a node has named, and fails the others.
@@ -151,7 +158,7 @@ final class Outbox implements Rider, ReplyHandler {
     final failed = [..._heldBack.keys.where(which)];
     for (final entry in failed) {
       _heldBack.remove(entry);
-      entry.done.completeError(entry.failure(code, message));
+      code == 'aborted' ? entry.done.completeError(entry.failure(code, message)) : lose(entry, code, message);
     }
     return failed.isNotEmpty;
   }
@@ -166,14 +173,17 @@ final class Outbox implements Rider, ReplyHandler {
   void _dropAbandoned() {
     final limit = clock().subtract(_abandonAfter).millisecondsSinceEpoch;
     bool isAbandoned(OutboxEntry entry) => entry.awaitsReply && !_hasReceiver(entry) && entry.until! < limit;
-    [..._outboxStore.waiting.where(isAbandoned)].forEach(_outboxStore.remove);
+    for (final request in [..._outboxStore.waiting.where(isAbandoned)]) {
+      _outboxStore.remove(request);
+      if (request.replyMs == 0) lose(request, 'uncertain', 'nobody has listened for the end of the request');
+    }
   }
 
   Future<void> _store(OutboxEntry entry) async {
     try {
       await _userStore.use(() => _outboxStore.add(entry));
     } on TidewireException catch (error) {
-      entry.done.completeError(entry.failure(error.code, error.message));
+      lose(entry, error.code, error.message);
     }
     _adding.remove(entry);
     _changed();
@@ -264,21 +274,22 @@ final class Outbox implements Rider, ReplyHandler {
         _userStore.pendingDeletes.add(entry.outName);
         code = 'uncertain';
       }
-      final error = entry.failure(code, otherUser.message);
-      entry.done.completeError(error);
-      _userStore.report(error);
+      lose(entry, code, otherUser.message);
     }
   });
 
   /// Fails all calls that still wait, after [stop]. An error has [code] only if its entry is not stored, not refused,
-  /// and certainly not written.
-  Future<void> end(String code, String message) async {
+  /// and certainly not written. What a logout has deleted from the store is no loss, so it is not reported.
+  Future<void> end(String code, String message, {bool isLogout = false}) async {
     final items = _all.isEmpty ? null : await _userStore.namesDespiteLock();
     for (final entry in _outboxStore.waiting) {
       final isStored = items?.contains(entry.outName) ?? true;
       final lost = entry.refusal ?? entry.failure(entry.mayBeWritten ? 'uncertain' : code, message);
-      entry.done.completeError(isStored ? entry.failure('stored', message) : lost);
-      if (!isStored && _userStore.exists) _userStore.report(lost); // The caller may have ended with an earlier process.
+      if (isStored || (isLogout && _userStore.exists)) {
+        entry.done.completeError(isStored ? entry.failure('stored', message) : lost);
+      } else {
+        lose(entry, lost.code, lost.message);
+      }
     }
     _outboxStore.waiting.clear();
     _outboxStore.refused.clear();
@@ -454,7 +465,7 @@ final class Outbox implements Rider, ReplyHandler {
     for (final entry in [..._outboxStore.waiting.where((entry) => entry.refusal != null)]) {
       await _outboxStore.markRefused(entry);
       entry.done.completeError(entry.refusal!);
-      if (!_userStore.isHidden) _userStore.report(entry.refusal!);
+      if (!_userStore.isHidden || !_userStore.exists) _userStore.report(entry.refusal!);
       if (entry.reply != null && !entry.isOwn) _deliver(entry, Reply(entry.pending, error: entry.refusal), () {});
       _changed();
     }

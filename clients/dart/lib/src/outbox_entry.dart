@@ -136,6 +136,9 @@ final class OutboxEntry {
   /// The publish was made through this outbox, and not loaded from the store.
   var isOwn = false;
 
+  /// A listener made the publish while it was told of a lost one, so its own loss is not reported.
+  var isFromLossListener = false;
+
   /// The refusal overwrote the waiting item, because the store had no space for a second one.
   var isInPlace = false;
 

@@ -17,6 +17,7 @@ import 'closing.dart';
 import 'fakes.dart';
 import 'layers.dart';
 import 'lifecycle.dart';
+import 'losses.dart';
 import 'model.dart';
 import 'pipelining.dart';
 
@@ -37,6 +38,7 @@ Future<void> main() async {
     await anIdleClientNoticesAnotherUserAtResume();
     await anotherUsersPublishIsRemoved();
     await aFullOutboxCanBeEmptied();
+    await lostPublishesAreReportedOnce();
     await theNextClientWaitsForALogout('${folder.path}/shared');
     await keysWriteAtTheSameTime('${folder.path}/keys');
     await encryptedListsAreEvictedByLastUse('${folder.path}/encrypted');
