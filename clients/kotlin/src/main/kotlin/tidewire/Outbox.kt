@@ -23,6 +23,7 @@ import kotlinx.coroutines.yield
  *    is stored as sent.
  * 5. A request with `after` blocks its subject until the earlier request is answered or has ended.
  * 6. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
+ * 7. Each failure is also an error of the client, unless the app has caused it or the publish stays in the store.
  */
 internal class Outbox(private val links: Links, private val userStore: UserStore) {
     val pending = MutableStateFlow(emptyList<Pending>())
@@ -97,12 +98,15 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     ): OutboxEntry {
         val entry = OutboxEntry(op, expiresAt, settings.login.present, reply, replyMs, after)
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
-        visible.filter(replies::isAbandoned).forEach(::discard)
+        for (request in visible.filter(replies::isAbandoned)) {
+            discard(request)
+            if (request.replyMs == 0L) lose(request, "uncertain", "nobody has listened for the end of the request")
+        }
         val all = entries + adding
-        if (isClosed || isClosing) throw entry.error("closed", "the client is closed")
-        if (userStore.isLocked) throw entry.error("other_user", lockedError().message)
-        if (entry.size > MAX_BYTES) throw entry.error("too_large", "a publish may have at most $MAX_BYTES bytes")
-        if (exceedsLimits(all + entry)) throw entry.error("queue_full", "${all.size} publishes wait: try later")
+        if (isClosed || isClosing) throw lose(entry, "closed", "the client is closed")
+        if (userStore.isLocked) throw lose(entry, "other_user", lockedError().message)
+        if (entry.size > MAX_BYTES) throw lose(entry, "too_large", "a publish may have at most $MAX_BYTES bytes")
+        if (exceedsLimits(all + entry)) throw lose(entry, "queue_full", "${all.size} publishes wait: try later")
         entry.waitsForResume = isPaused
         entry.wait = links.starts.newWait()
         entry.isOwn = true
@@ -113,12 +117,23 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         return entry
     }
 
+    /** Fails a publish that is neither kept as refused nor stored. An app that ignores the call learns of that too. */
+    private fun lose(entry: OutboxEntry, code: String, message: String, cause: Throwable? = null): TidewireException =
+        entry.error(code, message, cause).also {
+            entry.done.completeExceptionally(it)
+            settings.report(it)
+        }
+
     private fun failHeldBack(code: String, message: String, which: (OutboxEntry) -> Boolean): Boolean {
         val failed = heldBack.keys.filter(which)
         for (entry in failed) {
             heldBack -= entry
             adding -= entry
-            entry.done.completeExceptionally(entry.error(code, message))
+            if (code == "aborted") {
+                entry.done.completeExceptionally(entry.error(code, message))
+            } else {
+                lose(entry, code, message)
+            }
         }
         if (failed.isNotEmpty()) changed()
         return failed.isNotEmpty()
@@ -128,7 +143,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         val lockGeneration = userStore.lockGeneration
         enqueue {
             val failure = runCatching { storeNew(entry, lockGeneration) }.exceptionOrNull()?.withCode("storage")
-            if (failure != null) entry.done.completeExceptionally(entry.error(failure.code, failure.message, failure))
+            if (failure != null) lose(entry, failure.code, failure.message, failure)
             adding -= entry
             changed()
         }
@@ -278,8 +293,12 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
             entries.filterTo(foreign) { it.isOwn && !it.mayBeWritten && it.refusal == null }
             entries.removeAll(foreign.toSet())
         }
-        entries.forEach { release(it, "other_user", OTHER_USER) }
-        for (entry in entries) entry.isDelivering = false
+        for (entry in entries) {
+            val hadCaller = entry.hasCaller
+            val error = release(entry, "other_user", OTHER_USER)
+            if (!userStore.exists || (hadCaller && !entry.isStored)) settings.report(error)
+            entry.isDelivering = false
+        }
         if (!userStore.exists) entries.clear()
         replies.userChanged()
         changed()
@@ -306,12 +325,14 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
             if (!wasClosed && !isLogout) verifyAndRepair() else removeForeign()
             val failure = if (isLogout) userStore.erase().await().exceptionOrNull() else null
             for (entry in entries) {
+                // What a logout deletes is no loss, and without a store an earlier close has reported everything.
+                val isAccountedFor = if (userStore.exists) entry.isStored || userStore.isLocked else wasClosed
                 if (isLogout && failure == null) {
                     entry.isStored = false
                     entry.mayBeStored = false
                 }
                 val error = release(entry, "closed", "the client was closed before the answer")
-                if (userStore.exists && !userStore.isLocked && !entry.isStored && !isLogout) settings.report(error)
+                if (!isAccountedFor) settings.report(error)
             }
             if (isLogout) {
                 entries.clear()
@@ -441,8 +462,8 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         show()
         val error = entry.error(refusal.code, refusal.message)
         entry.done.completeExceptionally(error)
+        if (!userStore.isHidden || !userStore.exists) settings.report(error)
         if (userStore.isHidden) return
-        settings.report(error)
         if (entry.reply != null && !entry.hasCaller) replies.deliver(entry, null, error)
     }
 

@@ -77,7 +77,7 @@ public class Tidewire internal constructor(
 
     private val confined = platform.confined
     private val scope = CoroutineScope(confined + SupervisorJob())
-    private val reports = MutableSharedFlow<TidewireException>(64, 0, BufferOverflow.DROP_OLDEST)
+    private val reports = MutableSharedFlow<TidewireException>(64, 2000, BufferOverflow.DROP_OLDEST)
     private val login: Login = Login(token, scope, platform, ::learned) { userStore.leaveIfKeyless() }
     private val warnings = Warnings { warning -> scope.launch { onWarning(warning) } }
     private val settings =
@@ -109,8 +109,11 @@ public class Tidewire internal constructor(
     }
 
     /**
-     * What the client copes with by itself, and each refused publish, also one of an earlier process. A new collector
-     * gets the last 64 first.
+     * What the client copes with by itself, and each publish that fails, with its content. That includes one of an
+     * earlier process, and one that a full outbox does not take, but none that you withdraw or that stays in the store.
+     * So a collector that publishes errors must skip the failures of its own publishes.
+     *
+     * A new collector gets the last 64 first, and a slow one misses what is more than 2,000 behind.
      */
     public val errors: SharedFlow<TidewireException> = reports.asSharedFlow()
 
