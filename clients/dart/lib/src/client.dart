@@ -452,7 +452,9 @@ final class Tidewire {
 
   /// Closes the client, empties its lists, and deletes all that its key has stored, also publishes that wait.
   ///
-  /// Fails with a [TidewireException] if the store does, or belongs to another user. It may be called again.
+  /// Fails with a [TidewireException] if the store does, or belongs to another user. It may be called again. It also
+  /// fails with `storage`, after the deletion, if it must leave data that was stored without a key and may be this
+  /// user's. Another call does not help then.
   Future<void> logout() => noteLogout(_store, _end(wipe: true));
 
   Future<void> _end({required bool wipe}) async {

@@ -39,6 +39,9 @@ final class Login {
   /// The latest user that a token has named. A missing token does not change it.
   Identity current = nobody;
 
+  /// A node has accepted a token of the [current] user.
+  var isConfirmed = false;
+
   /// The function's latest answer was a token.
   var hasToken = false;
 
@@ -118,7 +121,7 @@ final class Login {
   /// A node has accepted [token] with this [answer].
   void confirm(String token, Op answer) {
     _isNodeSilent = answer['user'] == null;
-    _learn(identityOf(token, answer), isFinal: true);
+    _learn(identityOf(token, answer), isFinal: true, isFromNode: true);
   }
 
   /// A node has accepted a connection without a token, but may have named a user by a cookie.
@@ -132,8 +135,9 @@ final class Login {
     current = (user: current.user, claim: current.claim ?? other.claim, sub: current.sub, claims: current.claims);
   }
 
-  void _learn(Identity news, {required bool isFinal}) {
+  void _learn(Identity news, {required bool isFinal, bool isFromNode = false}) {
     final earlier = current.mayBe(news) ? null : current;
+    isConfirmed = isFromNode || (isConfirmed && earlier == null);
     current = earlier == null ? current.followedBy(news) : news;
     if (earlier != null) inheritClaim(earlier);
     _onNews(earlier, isFinal: isFinal);

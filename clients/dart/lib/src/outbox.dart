@@ -144,7 +144,7 @@ final class Outbox implements Rider, ReplyHandler {
 
   /// Stores the entries that were held back for the user whom a node has named, and fails the others.
   void admitHeldBack() {
-    if (_heldBack.isEmpty) return;
+    if (_heldBack.isEmpty) return _advance(); // The outbox may have connected only to ask whose keyless data it has.
     bool isForeign(OutboxEntry entry) => _userStore.isLocked || !_heldBack[entry]!.mayBe(_login.current);
     failHeldBack('other_user', 'another user has logged in before the answer', isForeign);
     _adding.addAll(_heldBack.keys);
@@ -308,7 +308,8 @@ final class Outbox implements Rider, ReplyHandler {
     bool isAwaited(OutboxEntry entry) => _hasReceiver(entry) || (!entry.isAnswered && needed.contains(entry.mid));
     _watches.update({..._outboxStore.waiting.where((entry) => entry.awaitsReply && isAwaited(entry))});
     _link.pipeline.retain({..._queued.map((entry) => entry.subject)});
-    _queued.isEmpty && _heldBack.isEmpty && !_userStore.isHidden ? _links.leave(_link, this) : _link.add(this);
+    final needsNode = _heldBack.isNotEmpty || _userStore.isHidden || _userStore.awaitsMove;
+    _queued.isEmpty && !needsNode ? _links.leave(_link, this) : _link.add(this);
   }
 
   void _expire() {

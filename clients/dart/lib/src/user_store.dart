@@ -24,6 +24,11 @@ const otherUser = TidewireException(
 
 const newerFormat = TidewireException('storage', 'the store has the format of a later release: update the app');
 
+const _keylessStays = TidewireException(
+  'storage',
+  "data that was stored without a storeKey stays, because no node has said whether it is this user's",
+);
+
 Identity parseMeta(String text) {
   final meta = jsonDecode(text);
   if (meta case {'format': final int format}) {
@@ -105,6 +110,9 @@ final class UserStore implements Store {
   var awaitsNode = false;
 
   bool get isHidden => isLocked || awaitsNode;
+
+  /// Only a node can tell whether the data that was stored without a key is this user's.
+  bool get awaitsMove => _move?.isUndecided(owner) ?? false;
 
   bool get exists => _store != null;
 
@@ -262,13 +270,14 @@ final class UserStore implements Store {
   }
 
   /// Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
-  /// and no refused publish is sent again.
+  /// and no refused publish is sent again. Fails afterwards if keyless data stays that may be this user's.
   Future<void> wipe() => use(forLists: exists, () async {
     final all = await names();
     for (final name in {for (final prefix in outboxPrefixes) ...all.where((name) => name.startsWith(prefix)), ...all}) {
       if (name != metaName) await delete(name);
     }
     await delete(metaName);
+    if (await _move?.discard(owner) ?? false) throw _keylessStays;
   });
 
   /// Returns the names of all items after the earlier jobs, even if the store is locked. Returns null if the store
