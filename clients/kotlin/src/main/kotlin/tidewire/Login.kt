@@ -33,6 +33,10 @@ internal class Login(
     var confirmed: String? = null
         private set
 
+    /** A node has accepted a token of the user in [identity]. */
+    var isConfirmed: Boolean = false
+        private set
+
     /** The function has given nothing but one token, so the client has had only one user. */
     val isSteady: Boolean get() = calls?.isSteady != false
 
@@ -80,7 +84,7 @@ internal class Login(
         confirmed = token
         isNodeSilent = answer.text("user") == null
         val isLoggedOut = answer.text("user") == "" && (identity.user ?: identity.sub) != null
-        learn(identityOf(token, answer), isNobody = isLoggedOut, isFinal = true)
+        learn(identityOf(token, answer), isNobody = isLoggedOut, isFinal = true, isFromNode = true)
     }
 
     /** A node has accepted a connection without a token, but may have named a user by a cookie. */
@@ -99,8 +103,9 @@ internal class Login(
         learn(identityOf(token), isNobody = token == null, isFinal = isNodeSilent)
     }
 
-    private fun learn(named: Identity, isNobody: Boolean, isFinal: Boolean) {
+    private fun learn(named: Identity, isNobody: Boolean, isFinal: Boolean, isFromNode: Boolean = false) {
         val earlier = identity.takeUnless { it.matches(named) }
+        isConfirmed = isFromNode || (isConfirmed && earlier == null)
         identity = if (earlier == null) identity.followedBy(named) else named
         if (earlier != null) inheritClaim(earlier)
         present = if (isNobody) Identity() else identity

@@ -323,7 +323,8 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         replies.close()
         enqueue {
             if (!wasClosed && !isLogout) verifyAndRepair() else removeForeign()
-            val failure = if (isLogout) userStore.erase().await().exceptionOrNull() else null
+            val erased = if (isLogout) userStore.erase().await() else null
+            val failure = erased?.exceptionOrNull()
             for (entry in entries) {
                 // What a logout deletes is no loss, and without a store an earlier close has reported everything.
                 val isAccountedFor = if (userStore.exists) entry.isStored || userStore.isLocked else wasClosed
@@ -340,6 +341,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
                 show()
             }
             if (failure != null) throw failure.withCode("storage")
+            if (erased?.getOrNull() == true && userStore.awaitsMove) throw TidewireException("storage", KEYLESS_STAYS)
         }.await()
     }
 
@@ -476,5 +478,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
         const val WITHDRAWN = "the publish was withdrawn"
         const val EXPIRED = "the publish has expired"
         const val OTHER_USER = "another user has logged in before the answer"
+        const val KEYLESS_STAYS =
+            "data that was stored without a storeKey stays, because no node has said whether it is this user's"
     }
 }

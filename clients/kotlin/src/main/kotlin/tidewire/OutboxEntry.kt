@@ -120,6 +120,11 @@ internal class OutboxEntry(
         if (code == "uncertain") tried = null
     }
 
+    /** Marks the publish as refused, without a check for a reply. */
+    fun refuseAtOnce(code: String, message: String) {
+        refusal = Refused(pending, if (mayBeWritten) "uncertain" else code, message)
+    }
+
     /** Copies the attempts of a [refused] entry that this one retries, so that the node checks them for a duplicate. */
     fun inheritAttempts(refused: OutboxEntry) {
         if (refused.pending.mid == pending.mid && refused.pending.subject == pending.subject) tried = refused.tried

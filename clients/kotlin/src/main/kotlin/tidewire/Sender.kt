@@ -24,7 +24,7 @@ internal class Sender(
     fun wake() {
         val sendable = outbox.sendable
         links.first.ready?.pipeline?.retain(sendable.mapTo(HashSet()) { it.pending.subject })
-        if (sendable.isEmpty() && !outbox.hasHeldBack) {
+        if (sendable.isEmpty() && !outbox.hasHeldBack && !(outbox.isOpen && userStore.awaitsMove)) {
             broke(null)
             links.leave(links.first, this)
         } else {

@@ -376,7 +376,9 @@ public class Tidewire internal constructor(
     /**
      * Closes the client, empties its lists, and deletes all that its key has stored, also the publishes that wait.
      *
-     * @throws TidewireException if the store fails, or is another user's. You may call it again.
+     * @throws TidewireException if the store fails, or is another user's. You may call it again. It also throws
+     *   `storage`, after the deletion, if it must leave data that was stored without a key and may be this user's.
+     *   Another call does not help then.
      */
     public suspend fun logout(): Unit = withContext(confined + NonCancellable) { end(isLogout = true) }
 

@@ -68,6 +68,9 @@ internal class UserStore(
 
     val isHidden: Boolean get() = isLocked || awaitsNode
 
+    /** Only a node can tell whether the data that was stored without a key is this user's. */
+    val awaitsMove: Boolean get() = move?.isUndecided(owner) == true
+
     /** This counter rises with each call of [lockChanged]. */
     var lockGeneration: Int = 0
         private set
@@ -96,7 +99,7 @@ internal class UserStore(
             changed(isOtherUser || !wasAwaiting)
         }
         if (isLockChanged) lockChanged()
-        if (isRead && !isHidden && move?.plan(identity, owner) == true) reload()
+        if (isRead && !isHidden && move?.plan(owner) == true) reload()
     }
 
     /** Stops using a store without a key, because somebody has logged in, and its items may be anybody's. */
@@ -117,13 +120,14 @@ internal class UserStore(
 
     /**
      * Deletes all items. The order ensures that, if the process is killed midway, no publish is left without its owner
-     * and no refused publish is sent again.
+     * and no refused publish is sent again. The result says whether items without a key stay.
      */
-    fun erase(): Deferred<Result<Unit?>> = enqueue(forLists = true) {
+    fun erase(): Deferred<Result<Boolean?>> = enqueue(forLists = true) {
         val names = store.names() - META
         (OUTBOX_PREFIXES.flatMap { prefix -> names.filter { it.startsWith(prefix) } } union names)
             .forEach(store::delete)
         store.delete(META)
+        move?.discard()
     }
 
     /** Returns when all earlier jobs have finished. */
@@ -152,7 +156,7 @@ internal class UserStore(
 
     private suspend fun open(store: Store) {
         withTimeoutOrNull(FIRST_TOKEN_WAIT_MS) { firstToken?.join() }
-        if (move?.open(settings.login.identity) == false) return leaveIfKeyless()
+        if (move?.open(settings.login.identity, settings.login.isConfirmed) == false) return leaveIfKeyless()
         val meta = blocking { retryOnce { store.read(META) } }?.let(::parseMeta)
         check((meta?.number("format") ?: 0) <= FORMAT) { "the store has a newer format: update the app" }
         storedOwner = meta?.let(::Identity)
