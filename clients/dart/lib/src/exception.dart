@@ -7,7 +7,7 @@
 /// | `topic_gone` | the topic was deleted |
 /// | `queue_full` | too many publishes wait |
 /// | `uncertain` | a publish has failed, but may have been written |
-/// | `expired` | a publish was not sent in its time |
+/// | `expired` | a publish was not sent in its time, or was stored without a key and may be outdated |
 /// | `aborted` | a publish was withdrawn |
 /// | `other_user` | the token names somebody else than the owner of the store, or the author of the publish |
 /// | `stored` | the client was closed or its user has changed; the publish stays in the store, and is sent from there |

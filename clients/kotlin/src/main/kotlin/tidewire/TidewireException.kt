@@ -10,7 +10,7 @@ package tidewire
  * | `topic_gone` | the topic was deleted |
  * | `queue_full` | too many publishes wait |
  * | `uncertain` | a publish has failed, but may have been written |
- * | `expired` | a publish was not sent in the time that it was given |
+ * | `expired` | a publish was not sent in its time, or was stored without a key and may be outdated |
  * | `aborted` | a publish was withdrawn |
  * | `other_user` | the token names another user than the one to whom the store or the publish belongs |
  * | `stored` | the client was closed or its user has changed, and the publish waits in the store for its author |
