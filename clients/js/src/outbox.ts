@@ -2,6 +2,7 @@ import { now, unref, type Timer } from './clock.js';
 import { errorOf, retryMs, type Answer, type Connection, type Sender } from './connection.js';
 import { TidewireError } from './errors.js';
 import { newID } from './id.js';
+import { accounted } from './lost-publishes.js';
 import type { Message } from './message.js';
 import type { Settings } from './options.js';
 import { Dependents } from './outbox-dependents.js';
@@ -133,7 +134,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       throw new TidewireError(code, message, { mid, subject, value });
     };
     if (typeof mid !== 'string' || utf8Length(mid) > 128) fail('bad_request', 'a message id is a text of at most 128 bytes');
-    if (o.signal?.aborted) fail('aborted', 'aborted before it was sent');
+    if (o.signal?.aborted) throw accounted(new TidewireError('aborted', 'aborted before it was sent', { mid, subject, value }));
     for (const name of ['expiresMs', 'replyMs'] as const) {
       if (!((o[name] ?? 1) > 0)) throw new TypeError(`${name} is ${o[name]}: pass a time above 0`);
     }
@@ -191,7 +192,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private async _withdrawOne(p: Publish): Promise<boolean> {
     const wasDeferred = isIn(p, 'deferred');
     const end = (): boolean => {
-      this._fail(p, this._errorOf(p, 'aborted', 'withdrawn'));
+      this._fail(p, accounted(this._errorOf(p, 'aborted', 'withdrawn')));
       return true;
     };
     if (!this._outboxStore) return end();
@@ -465,7 +466,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!answer) return this._refusals._drop(key);
     const p = [...this._all].find((one) => one._key === key);
     if (p && answer.op === 'replied' && p._resolve) this._awaitReply(p);
-    else if (p) this._endAs(p, answer);
+    else if (p) this._endAs(p, answer, true);
     else this._outboxStore?._unlist(key, answer.op === 'acked', this);
     if (answer.op === 'error' && !this._isClosed) void this._scan();
   }
@@ -740,7 +741,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       this._refusals._add(p._key ?? String(p.id).padStart(16), entry, session);
       if (!p._reject && p._entry.reply && this._events._listens()) this._events._replied({ request: asPending(p), error });
       else if (!p._reject) this._events._failed(error);
-      this._fail(p, error);
+      this._fail(p, accounted(error));
       return true;
     };
     if (!this._outboxStore) return void (mayBeAnswered() || end(refused()));
@@ -759,12 +760,12 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   /** Ends a publish that the application has given up, even if it may have been written. */
   private _abort(p: Publish, why: string): void {
     p._state = 'ending';
-    const end = (): void => this._fail(p, this._errorOf(p, 'aborted', why));
+    const end = (): void => this._fail(p, accounted(this._errorOf(p, 'aborted', why)));
     if (!this._outboxStore) return end();
     void this._enqueue(p, async (outboxStore, key) => {
       if (p._session) await outboxStore._remove(key);
       end();
-    }).then(() => this._fail(p, errorFor(p._entry, 'uncertain', 'aborted, but the store has failed to delete it')));
+    }).then(() => this._fail(p, accounted(errorFor(p._entry, 'uncertain', 'aborted, but the store has failed to delete it'))));
   }
 
   /** Ends a publish in this client only. If it is stored, a later client sends it. */
@@ -772,7 +773,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (isIn(p, 'ended')) return;
     if (!p._session) return this._fail(p, this._errorOf(p, code, message));
     const cause = errorFor(p._entry, code, message);
-    p._reject?.(errorFor(p._entry, 'uncertain', `${message}; the next client with this store ${p._entry.until ? 'gets the reply to' : 'sends it with'} mid ${p.mid}`, cause));
+    const next = `the next client with this store ${p._entry.until ? 'gets the reply to' : 'sends it with'} mid ${p.mid}`;
+    p._reject?.(accounted(errorFor(p._entry, 'uncertain', `${message}; ${next}`, cause)));
     this._leftInStore++;
     this._forget(p);
   }
@@ -791,13 +793,16 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._outboxStore?._userStore._tabs._broadcast({ key: p._key, answer });
   }
 
-  /** Ends a publish with the server's answer, which may have been relayed by another tab. */
-  private _endAs(p: Publish, a: Answer): void {
+  /** Ends a publish with the server's answer. A tab that has relayed an error has refused or withdrawn the publish. */
+  private _endAs(p: Publish, a: Answer, isRelayed = false): void {
     if (a.op === 'acked') {
       if (p._entry.reply) return this._awaitReply(p);
       p._acked = { mid: p.mid, partition: a.partition, offset: a.offset, duplicate: !!a.duplicate, ...(a.pos && { position: position(a.pos) }) };
       p._resolve?.(p._acked as Acked);
-    } else p._reject?.(this._errorOf(p, a.code, a.message));
+    } else {
+      const error = this._errorOf(p, a.code, a.message);
+      p._reject?.(isRelayed ? accounted(error) : error);
+    }
     this._finish(p);
   }
 

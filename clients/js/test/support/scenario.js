@@ -50,6 +50,7 @@ class Run {
   stores = new Map();
   client = null;
   clientTold = new Queue();
+  failures = new Queue();
   step = performance.now();
   began = Date.now();
 
@@ -95,6 +96,7 @@ class Run {
     if (who === 'client' && what === 'refused') return assert.throws(() => this.make(JSON.parse(rest)), { name: 'TypeError', message: /storeKey/ });
     if (who === 'unkey') return this.unkey(what, words[1]);
     if (who === 'outbox') return this.until(line.slice(7), () => ({ pending: this.client.pending.map((p) => p.mid), refused: this.client.refused.map((p) => p.mid) }));
+    if (who === 'client' && what === 'failed') return this.expect(this.failures, 'client', what, rest);
     if (who === 'client') return what === 'denied' ? this.expect(this.clientTold, 'client', what, rest) : this.make(JSON.parse(line.slice(7)));
     if (who === 'app') return this.app(what, words);
     if (who === 'requests') return this.until(line.slice(9), () => ({ queued: this.mids('queued'), sent: this.mids('sent') }));
@@ -156,7 +158,10 @@ class Run {
     this.subs.set('warnings', { told: warnings });
     this.client.on('warning', (text) => warnings.push(['next', { text }]));
     this.client.on('denied', (e) => this.clientTold.push(['denied', { code: e.code }]));
-    if (o.store) this.client.on('error', ({ code }) => ['other_user', 'storage'].includes(code) && this.clientTold.push(['denied', { code }]));
+    this.client.on('error', ({ code, mid, subject, value }) => {
+      if (mid) this.failures.push(['failed', { code, mid, subject, text: value }]);
+      else if (o.store && ['other_user', 'storage'].includes(code)) this.clientTold.push(['denied', { code }]);
+    });
   }
 
   app(what, [name, subject, ...json]) {
@@ -164,6 +169,10 @@ class Run {
     if (!this.client) this.make({});
     if (what === 'close') return this.client.close().then(() => this.subs.forEach((s) => s.told.push(['closed', {}])));
     if (what === 'logout') return name === 'refused' ? assert.rejects(this.client.logout(), { code: 'storage' }) : this.client.logout();
+    if (what === 'fills') {
+      for (let i = 0; i < 1000; i++) this.client.publish(name, i).catch(() => {});
+      return;
+    }
     if (what === 'begins' && name === 'pause') {
       const queue = new Queue();
       this.pubs.set(subject, queue);
