@@ -13,11 +13,11 @@ import type { Wait } from './starts.js';
  * | from | to | when |
  * | --- | --- | --- |
  * | `deferred` | `queued` | the client resumes |
- * | `queued` | `preparing` | it is the first of its subject, there is a connection, and it waits for no other request and no subscription. The attempt is being stored |
+ * | `queued` | `preparing` | it is the first of its subject or may follow the earlier ones, there is a connection, and it waits for no other request and no subscription. The attempt is being stored |
  * | `preparing` | `sent` | the attempt goes to the node |
  * | `queued`, `preparing`, `sent` | `backoff` | the node or the store asks for a later attempt, or a login is needed |
- * | `backoff` | `queued` | that wait is over |
- * | `preparing`, `sent`, `backoff` | `queued` | the connection ends, or an older publish was taken over and comes first |
+ * | `backoff` | `queued` | that wait is over, which after `skipped` is at once |
+ * | `preparing`, `sent`, `backoff` | `queued` | the connection ends, or an earlier publish of its subject must be sent first |
  * | any but `ended` | `awaitingReply` | it is a request, and this tab or another one may have written it |
  * | any but `ended` | `ending` | it is refused, expires, or is withdrawn or aborted. The store must record that first |
  * | `ending` | `queued`, `deferred` | a withdrawal has failed |

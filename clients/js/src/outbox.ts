@@ -7,6 +7,7 @@ import type { Message } from './message.js';
 import type { Settings } from './options.js';
 import { Dependents } from './outbox-dependents.js';
 import { errorFor, pendingOf, mergeTried, newEntry, REPLY_MS, type Origin, type OutboxEntry, type Tried } from './outbox-entry.js';
+import { Pipeline } from './outbox-pipeline.js';
 import { asPending, byKey, isExpired, isIn, type Publish } from './outbox-publish.js';
 import { clientOf, type OutboxStore, type EntrySender } from './outbox-store.js';
 import { OutboxWriter } from './outbox-writer.js';
@@ -46,8 +47,9 @@ const TICKS_PER_CHECK = 10; // Every so many ticks, the outbox checks whether a 
 /**
  * Queues, sends and retries the publishes of one user. `PublishState` lists the steps of each.
  *
- * 1. Each subject has a queue, and only its first publish is in flight. That publish is retried with the same message
- *    id until it is acknowledged or refused. `_sendBehind` and `_rush` are the exceptions.
+ * 1. Each subject has a queue. Its first publish is retried with the same message id until it is acknowledged or
+ *    refused. `Pipeline` says how many may follow it, and the node writes each only after the one before it.
+ *    `_sendBehind` and `_rush` are the exceptions.
  * 2. With a store, a publish and the time of each attempt are written there before the attempt is sent. If the write
  *    fails, the application gets an error, and the publish continues in memory only. A publish that cannot be removed
  *    from the store is not sent until its attempt can be recorded. A page that is left does not wait for the store.
@@ -64,7 +66,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   readonly _refusals: Refusals;
   readonly _all = new Set<Publish>();
 
-  private _queues = new Map<string, Publish[]>(); // Each subject has a queue, of which only the first publish is sent.
+  private _queues = new Map<string, Publish[]>(); // Each subject has a queue, unless it would be empty.
+  private _pipeline: Pipeline | undefined; // It belongs to the last connection that was used.
   private _replies: Replies<Publish>;
   private _dependents = new Dependents(this._all);
   // This many publishes have ended in this client, but are still stored and count towards the limits.
@@ -235,7 +238,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     void this._scan(); // Another tab may have been closed without a network.
   }
 
-  /** Sends the first publish of each subject. */
+  /** Sends what can be sent of each subject. */
   _resend(): void {
     for (const subject of [...this._queues.keys()]) this._send(subject);
     this._watchReplies();
@@ -276,15 +279,16 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
       if (!p._resolve || !isIn(p, 'deferred', 'queued', 'preparing')) continue;
       p._key ??= outboxStore._newKey();
       const queue = this._queues.get(p._subject) ?? [];
-      const previous = queue[queue.indexOf(p) - 1];
-      const c = (previous ?? p)._connection;
+      const earlier = queue.slice(0, queue.indexOf(p));
+      const c = (earlier[0] ?? p)._connection;
       // A browser may drop the writes of this task, so a queue with an unstored publish does not wait for answers.
-      const isDue = previous ? isIn(previous, 'sent') && isIn(p, 'queued') && !p._entry.reply && queue.some((one) => !one._session) : isIn(p, 'preparing');
+      const mayFollow = earlier.every((one) => isIn(one, 'sent')) && !isIn(p, 'deferred') && !p._entry.reply && queue.some((one) => !one._session);
+      const isDue = earlier.length ? mayFollow : isIn(p, 'preparing');
       const [tried, send] = (c && isDue && this._maySkipStore(p, c, outboxStore) && this._attempt(p, c)) || [];
       if (send) p._entry = { ...p._entry, tried };
       if (send || (!p._session && !isIn(p, 'ending'))) outboxStore._writeNow(p._key, p._entry);
       if (!send) continue;
-      if (previous) previous._isOvertaken = true;
+      this._overtake(p);
       p._connection = c;
       send();
       void this._enqueue(p, () => this._writer._storeOrRemove(p)); // An earlier write may yet replace the attempt.
@@ -307,12 +311,22 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   /** Sends the rest of a queue without waiting for answers, since no store keeps it. The node keeps its order. */
   private _sendBehind(previous: Publish, later: Publish[]): void {
     for (const p of later) {
-      if (!isIn(previous, 'sent') || !isIn(p, 'queued') || p._entry.reply) return;
-      if (isExpired(p)) continue;
-      previous._isOvertaken = true;
-      p._connection = previous._connection;
-      this._attempt(p, p._connection as Connection)?.[1]();
+      if (!isIn(previous, 'sent') || !isIn(p, 'queued', 'sent') || p._entry.reply) return;
+      if (isIn(p, 'queued')) {
+        if (isExpired(p)) continue;
+        this._overtake(p);
+        p._connection = previous._connection;
+        this._attempt(p, p._connection as Connection)?.[1]();
+      }
       previous = p;
+    }
+  }
+
+  /** Ends the retries of the publishes in flight before `p`, which is sent whatever becomes of them. */
+  private _overtake(p: Publish): void {
+    for (const earlier of this._queues.get(p._subject) ?? []) {
+      if (earlier === p) return;
+      if (isIn(earlier, 'sent')) earlier._isOvertaken = true;
     }
   }
 
@@ -533,6 +547,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _removeFromQueue(p: Publish, stored?: Promise<unknown>): void {
     clearTimeout(p._timer);
     p._connection?._forget(p.id);
+    this._pipeline?._forget(p);
     const queue = this._queues.get(p._subject) ?? [];
     if (!queue.includes(p)) return;
     queue.splice(queue.indexOf(p), 1);
@@ -569,13 +584,26 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return Date.now() - ABANDONED_MS > (p._entry.until ?? Infinity) && !p._resolve && !this._events._listens();
   }
 
+  private _pipelineOf(c: Connection): Pipeline {
+    return this._pipeline?._connection === c ? this._pipeline : (this._pipeline = new Pipeline(c));
+  }
+
   private _send(subject: string): void {
-    const queue = this._queues.get(subject) ?? [];
-    const [p] = queue;
-    const c = this._link._conn;
-    if (!p || !c || !isIn(p, 'queued') || this._isClosed) return;
+    for (let last: Publish | undefined; ;) {
+      const queue = this._queues.get(subject);
+      const c = this._link._conn;
+      const p = queue && c && !this._isClosed ? this._pipelineOf(c)._next(queue) : undefined;
+      if (!queue || !c || !p || p === last) return;
+      this._begin((last = p), queue, c);
+    }
+  }
+
+  /** Begins an attempt of a publish whose turn has come, unless it waits for something else. */
+  private _begin(p: Publish, queue: Publish[], c: Connection): void {
+    const index = queue.indexOf(p);
     // The tab that has the lock sends what a closed tab has left, unless a publish of this client waits behind it.
-    if (!queue.some((one) => !!one._resolve || this._dependsOn(one.mid) || this._outboxStore?._hasLock(one._key as string))) return;
+    const isOurs = (one: Publish): boolean => !!one._resolve || this._dependsOn(one.mid) || !!this._outboxStore?._hasLock(one._key as string);
+    if (!queue.some((one, i) => i >= index && isOurs(one))) return;
     if (this._dependents._mustWait(p)) return this._watchReplies();
     if (p._entry.reply && !this._replies._areReadable) return this._replies._check(p);
     if (this._starts._mustWait(p._wait, c)) return;
@@ -584,11 +612,14 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     clearTimeout(p._timer);
     p._state = 'preparing';
     p._connection = c;
+    this._pipelineOf(c)._prepare(p);
+    const previous = queue[index - 1];
     if (!this._outboxStore) {
-      this._attempt(p, c)?.[1]();
+      this._attempt(p, c)?.[1](previous);
       return;
     }
-    void this._enqueue(p, (outboxStore) => this._sendStored(p, c, outboxStore)).then((isDone) => {
+    const turn = previous && isIn(previous, 'preparing') ? previous._lastJob : undefined;
+    void this._enqueue(p, (outboxStore) => this._sendStored(p, c, outboxStore, turn)).then((isDone) => {
       if (!isDone && p._connection === c && isIn(p, 'preparing')) this._retryAfter(p, TICK_MS);
     });
   }
@@ -600,12 +631,17 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return isReserved && !p._resolve && !this._outboxStore?._hasLock(p._key as string) && !this._events._isPaused() ? ms : 0;
   }
 
-  /** Records an attempt in the store and then sends it. Returns false if the caller must retry later. */
-  private async _sendStored(p: Publish, c: Connection, outboxStore: OutboxStore): Promise<boolean> {
+  /**
+   * Records an attempt in the store, and sends it after `turn`, the job that sends the previous publish. Returns false
+   * if the caller must retry later.
+   */
+  private async _sendStored(p: Publish, c: Connection, outboxStore: OutboxStore, turn?: Promise<unknown>): Promise<boolean> {
+    const queue = this._queues.get(p._subject) ?? [];
     const isDue = (): boolean => {
-      // The publish has ended, or an older one was taken over and now comes first.
-      if (this._queues.get(p._subject)?.[0] !== p || this._dependents._mustWait(p)) this._requeue(p);
-      return p._connection === c && isIn(p, 'preparing') && (!this._isClosed || !!p._isLast);
+      if (p._connection !== c || !isIn(p, 'preparing')) return false;
+      // An earlier publish may have got an error meanwhile, or an older one may have been taken over.
+      if (!this._pipelineOf(c)._hasTurn(p, queue) || this._dependents._mustWait(p)) this._requeue(p);
+      return isIn(p, 'preparing') && (!this._isClosed || !!p._isLast);
     };
     if (outboxStore._urgentScan) await outboxStore._urgentScan;
     if (!isDue()) return true;
@@ -619,15 +655,20 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!send) return true;
     p._entry = { ...p._entry, tried };
     await this._writer._storeOrRemove(p);
-    if (isDue()) send();
+    if (turn) await turn;
+    if (!isDue()) return true;
+    const previous = queue[queue.indexOf(p) - 1];
+    if (previous && !isIn(previous, 'sent')) this._requeue(p); // The answer to that one sends this one again.
+    else send(previous);
     return true;
   }
 
   /**
-   * Prepares an attempt. Returns the time range of all attempts including this one, and a function that sends it. If
-   * the publish has expired, or a retry could write a duplicate, it refuses the publish instead.
+   * Prepares an attempt. Returns the time range of all attempts including this one, and a function that sends it.
+   * With `previous`, the node writes the publish only after that one. If the publish has expired, or a retry could
+   * write a duplicate, it refuses the publish instead.
    */
-  private _attempt(p: Publish, c: Connection): [Tried, () => void] | void {
+  private _attempt(p: Publish, c: Connection): [Tried, (previous?: Publish) => void] | void {
     if (isExpired(p)) return this._expire(p);
     if (p._isOvertaken) return this._refuse(p, 'unavailable', 'a later publish was sent, so a retry could change their order');
     if (c._skew === undefined) return this._refuse(p, 'unavailable', 'the node is too old to recognise a retry: upgrade it');
@@ -636,11 +677,12 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     const { made } = p._entry;
     const before = made ? mergeTried(p._tried, [Math.min(made + c._skew, sent), sent]) : p._tried;
     const tried = mergeTried(before, [sent, sent]);
-    return [tried, () => {
+    return [tried, (previous) => {
       p._triedBefore = before;
       p._tried = tried;
       p._state = 'sent';
-      const more = JSON.stringify({ id: p.id, sent, tried: before ?? undefined });
+      this._pipelineOf(c)._sent(p);
+      const more = JSON.stringify({ id: p.id, sent, tried: before ?? undefined, follows: previous?.id });
       c._send(p, (a) => this._answered(p, a), `${p._entry.op.slice(0, -1)},${more.slice(1)}`);
     }];
   }
@@ -648,6 +690,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _answered(p: Publish, a: Answer): void {
     if (isIn(p, 'ended')) return;
     if (isIn(p, 'sent')) p._state = 'backoff';
+    this._pipeline?._answered(p, this._queues.get(p._subject) ?? [], a.op === 'acked');
     if (a.op === 'acked') {
       this._outboxStore?._userStore._tabs._broadcast({ key: p._key, answer: a });
       return this._endAs(p, a);
@@ -655,7 +698,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (a.code !== 'unavailable') p._tried = p._triedBefore; // The node did not write this attempt.
     const { code, message } = errorOf(a);
     const retries = p._forbiddenRetries ?? 0;
-    if (a.op === 'error' && (a.retry_ms > 0 || code === 'unavailable' || code === 'rate_limited')) this._retryAfter(p, Math.max(50, retryMs(a)));
+    if (code === 'skipped') this._retry(p);
+    else if (a.op === 'error' && (a.retry_ms > 0 || code === 'unavailable' || code === 'rate_limited')) this._retryAfter(p, Math.max(50, retryMs(a)));
     else if (code === 'unauthenticated') this._awaitLogin(p, p._connection as Connection, a);
     else if (code === 'forbidden' && p._entry.after && retries < FORBIDDEN_RETRY_MS.length) {
       p._forbiddenRetries = retries + 1;

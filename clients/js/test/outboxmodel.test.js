@@ -18,6 +18,14 @@ function publish({ sim, world, app }) {
   return world.publish(app, { subject, isRequest: !sim.pick(3), expiresMs: sim.oneOf([undefined, undefined, undefined, undefined, 20, 2000]) });
 }
 
+/** Many publishes to one subject are made at once, so that the next steps meet several in flight. */
+function upload({ sim, world, app }) {
+  const subject = sim.oneOf(['/notes/a', '/notes/a', GATED]);
+  for (let left = sim.oneOf([3, 6, 20]); left > 0; left--) {
+    world.publish(app, { subject, isRequest: !sim.pick(10), isRefused: !sim.pick(10), expiresMs: sim.pick(10) ? undefined : sim.oneOf([20, 2000]) });
+  }
+}
+
 function breakStore({ sim, world }) {
   const kind = sim.oneOf(['fail', 'fail', 'fail_late', 'full', 'vanish', 'die']);
   const calls = kind === 'vanish' || kind === 'die' ? 1 : sim.oneOf([1, 1, 2, 3, 6, Infinity]);
@@ -177,6 +185,8 @@ const CHOICES = [
 ].flatMap(weighted);
 
 const MORE_CHOICES = [
+  [8, upload],
+  [2, ({ sim, world }) => (world.node.limitsEach = sim.oneOf([2, 5]))],
   [4, requestInTurn],
   [3, ({ sim, app }) => app.changeHold(sim.pick(3) && 1 + sim.pick(1000))],
   [3, ({ sim, world }) => world.setQuota(sim.pick(4))],
@@ -202,6 +212,7 @@ async function restartAndLogOut(sim, world) {
 async function play(sim) {
   const world = new World(sim);
   const choices = PINNED_SEEDS.includes(sim.seed) ? CHOICES : [...CHOICES, ...MORE_CHOICES];
+  world.node.hasPipelining = !PINNED_SEEDS.includes(sim.seed) && sim.pick(5) > 0;
   world.changeRow();
   for (let n = 0; n < STEPS; n++) {
     world.revive();

@@ -82,7 +82,7 @@ for (const hasLocks of [true, false]) {
 
 // page makes this process a page, whose store answers no call once the page is left. The calls that it has got by then
 // take effect, as those of IndexedDB do.
-async function page(t, options) {
+async function page(t, options, ofNode) {
   const target = new EventTarget();
   const globals = { document: Object.assign(new EventTarget(), { visibilityState: 'visible' }) };
   for (const name of ['addEventListener', 'removeEventListener']) globals[name] = target[name].bind(target);
@@ -96,6 +96,7 @@ async function page(t, options) {
   }]));
   t.after(() => back?.resolve());
   const { node, open } = await tabs(t, store);
+  Object.assign(node, ofNode);
   Object.assign(globalThis, globals);
   t.after(() => Object.keys(globals).forEach((name) => delete globalThis[name]));
   const k = await open({ store: stalling, ...options });
@@ -148,6 +149,22 @@ test("a page that is left does not overtake another tab's publish", async (t) =>
   for (const subject of ['/t/a', '/t/b']) k.publish(subject, 2).catch(() => {});
   await eventually('sent and stored', () => node.pubs.length && keysOf(store, 'out').length === 3);
   assert.deepEqual(node.pubs.filter((op) => op.data === 2).map((op) => op.subject), ['/t/b']);
+});
+
+test('a page that is left does not overtake a publish that was put off among those in flight', async (t) => {
+  const { node, k, leave, comeBack } = await page(t, {}, { hasPipelining: true });
+  node.refuse = ({ data }) => (data === 2 ? { code: 'rate_limited', retry_ms: 60_000 } : undefined);
+  const [ws] = node.server.clients;
+  const send = ws.send.bind(ws);
+  ws.send = (frame) => frame.includes('skipped') || send(frame); // The third publish stays in flight.
+  for (const n of [1, 2, 3]) k.publish('/t/a', n).catch(() => {});
+  await eventually('sent', () => node.pubs.length === 3);
+  await sleep(100);
+  leave();
+  k.publish('/t/a', 4).catch(() => {});
+  await sleep(100);
+  comeBack();
+  assert.deepEqual(written(node), [1]);
 });
 
 test("a page that is left sends no publish of Anna's without her token", async (t) => {

@@ -14,6 +14,7 @@ export function match(pattern, value, vars, exact, path = '') {
   const differs = () => `${path || 'it'}: ${JSON.stringify(value)} is not ${JSON.stringify(pattern)}`;
   if (typeof pattern === 'string' && pattern.startsWith('$')) {
     if (pattern === '$_') return null;
+    if (pattern.startsWith('$about')) return Math.abs(value - Date.now() - Number(pattern.slice('$about'.length))) <= 60_000 ? null : differs();
     if (!(pattern in vars)) {
       if (value === undefined) return `${path} is missing`;
       vars[pattern] = value;

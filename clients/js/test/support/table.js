@@ -38,6 +38,7 @@ export class TableNode {
   losesAnswers = false;
   knowsWithin = true; // If false, the node sends every change, also those beyond a list's pages.
   auth = 'none';
+  hasPipelining = false; // If true, the node knows `follows`.
   clock = () => Date.now(); // This function returns the `now` of welcome.
   namesUsers = false; // as nodes do since `authed` has `user`
   claim = 'sub'; // The node takes the user's name from this claim.
@@ -130,6 +131,7 @@ export class TableNode {
 
   serve(ws) {
     const subs = new Map();
+    const lastWritten = new Map(); // This map holds the id of each subject's last acknowledged publish.
     let user;
     const say = (o) => {
       if (o.op === 'msg') this.sent++;
@@ -171,6 +173,7 @@ export class TableNode {
         this.active++;
       },
       pub: ({ id, subject, mid, data = null }) => {
+        lastWritten.set(subject, id);
         const duplicate = this.mids.has(mid);
         if (!duplicate) this.mids.set(mid, this.put(subject, data));
         if (!duplicate) this.authors.push(user);
@@ -190,11 +193,13 @@ export class TableNode {
       return [...subs.values()].some((sub) => sub.due.length);
     };
     this.pace(ws, pump);
-    say({ op: 'welcome', version: 1, node: 'n', session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: this.auth, now: this.clock() });
+    say({ op: 'welcome', version: 1, node: 'n', session: 's', heartbeat_ms: 25000, max_frame_bytes: 1 << 20, auth: this.auth, now: this.clock(), pipelining: this.hasPipelining || undefined });
     ws.on('message', (frame) => {
       for (const op of String(frame).split('\n').map((line) => JSON.parse(line))) {
         if (op.op === 'pub') this.pubs.push(op);
-        const error = this.refuse(op, user);
+        if (op.follows && !this.hasPipelining) this.errors.push('follows without pipelining');
+        const isSkipped = !!op.follows && lastWritten.get(op.subject) !== op.follows;
+        const error = isSkipped ? { code: 'skipped' } : this.refuse(op, user);
         if (error) say({ op: 'error', id: op.id, message: '', ...error });
         else ops[op.op](op);
       }

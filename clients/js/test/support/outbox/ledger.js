@@ -33,8 +33,8 @@ class Note {
   /** Its caller has got an answer. */
   isAnswered = false;
 
-  constructor(number, app, { subject, isRequest, expiresMs, isSlow, after, replyMs = 30_000 }) {
-    Object.assign(this, { mid: `m${number}`, app, subject, isRequest, expiresMs, after, replyMs, value: { number, isRequest, isSlow } });
+  constructor(number, app, { subject, isRequest, expiresMs, isSlow, isRefused, after, replyMs = 30_000 }) {
+    Object.assign(this, { mid: `m${number}`, app, subject, isRequest, expiresMs, after, replyMs, value: { number, isRequest, isSlow, isRefused } });
   }
 
   /** The client has promised to finish it, and has not. */
@@ -98,7 +98,7 @@ export class Ledger {
       note.isUnordered = true; // An attempt may still be on its way when the next publish is sent.
       return;
     }
-    const hasCause = { limit: note.isRequest && this.hadQuota, forbidden: note.subject === GATED, expired: note.expiresMs, aborted: note.removals || note.never, unauthenticated: !note.isOwed, closed: !note.isOwed };
+    const hasCause = { limit: note.isRequest && this.hadQuota, forbidden: note.subject === GATED, bad_request: note.value.isRefused, expired: note.expiresMs, aborted: note.removals || note.never, unauthenticated: !note.isOwed, closed: !note.isOwed };
     assert.ok(hasCause[code], `${note.mid} has failed without a cause: ${code}, ${error.message}`);
     note.failure = code;
     this.#forbid(note, `it has failed with ${code}`);

@@ -13,6 +13,8 @@ export class OutboxNode extends SimulatedTableNode {
   isGateOpen = true;
   /** Publishes get the answer `unavailable`, and some of them are written nevertheless. */
   isUnavailable = false;
+  /** Every so many publishes get the answer `rate_limited`. */
+  limitsEach = Infinity;
   /** The backend has answered the requests with these message ids. */
   replied = new Set();
   /** The user may have so many subscriptions. */
@@ -29,6 +31,8 @@ export class OutboxNode extends SimulatedTableNode {
       if (op.op === 'sub' && this.active >= this.quota) return { code: 'limit', retry_ms: this.quotaRetryMs };
       if (op.op !== 'pub') return undefined;
       if (op.subject === GATED && !this.isGateOpen) return { code: 'forbidden' };
+      if (this.limitsEach < Infinity && !sim.pick(this.limitsEach)) return { code: 'rate_limited', retry_ms: 100 };
+      if (op.data.isRefused) return { code: 'bad_request' };
       const unavailable = this.isUnavailable ? { code: 'unavailable', retry_ms: 1000 } : undefined;
       if (this.#isDuplicate(op) || (unavailable && sim.pick(2))) return unavailable;
       // `TableNode` acknowledges the record that `mids` has.

@@ -105,6 +105,7 @@ export class World {
     const { node } = this;
     if (node.losesAnswers) node.cut(); // A connection that has lost frames cannot go on.
     node.isDown = node.losesAnswers = node.isUnavailable = false;
+    node.limitsEach = Infinity;
   }
 
   /** Ends all faults, and waits until the apps have made up for them. Paused and hidden tabs stay so. */
