@@ -10,7 +10,7 @@
  * | `uncertain` | a publish has failed, but may have been written: publish again with its `mid`. `cause` says why it
  * failed |
  * | `aborted` | the `signal` or `withdraw` has ended a publish, and nothing was written; or the `signal` has ended `earlier` |
- * | `expired` | a publish was not sent within its `expiresMs`, and nothing was written |
+ * | `expired` | a publish has not reached a node within its `expiresMs`, and nothing was written |
  * | `other_user` | the token names another user than the one before, or than the owner of the `store` |
  * | `connections` | a subscription needs one more connection than `maxConnections` allows |
  * | `closed` | the client or the subscription was closed by the application |

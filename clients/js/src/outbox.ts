@@ -6,7 +6,7 @@ import { accounted } from './lost-publishes.js';
 import type { Message } from './message.js';
 import type { Settings } from './options.js';
 import { Dependents } from './outbox-dependents.js';
-import { errorFor, pendingOf, mergeTried, newEntry, REPLY_MS, type Origin, type OutboxEntry, type Tried } from './outbox-entry.js';
+import { deadlineOf, errorFor, pendingOf, mergeTried, newEntry, REPLY_MS, type Origin, type OutboxEntry, type Tried } from './outbox-entry.js';
 import { Pipeline } from './outbox-pipeline.js';
 import { asPending, byKey, isExpired, isIn, type Publish } from './outbox-publish.js';
 import { clientOf, type OutboxStore, type EntrySender } from './outbox-store.js';
@@ -677,12 +677,13 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     const { made } = p._entry;
     const before = made ? mergeTried(p._tried, [Math.min(made + c._skew, sent), sent]) : p._tried;
     const tried = mergeTried(before, [sent, sent]);
+    const expires = c._hasPipelining ? deadlineOf(p._entry, c._skew) : undefined;
     return [tried, (previous) => {
       p._triedBefore = before;
       p._tried = tried;
       p._state = 'sent';
       this._pipelineOf(c)._sent(p);
-      const more = JSON.stringify({ id: p.id, sent, tried: before ?? undefined, follows: previous?.id });
+      const more = JSON.stringify({ id: p.id, sent, tried: before ?? undefined, follows: previous?.id, expires });
       c._send(p, (a) => this._answered(p, a), `${p._entry.op.slice(0, -1)},${more.slice(1)}`);
     }];
   }

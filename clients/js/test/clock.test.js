@@ -61,3 +61,19 @@ test('without performance.now the client uses the device\'s clock', async (t) =>
   await n.conn.closed.next('the client to notice that the node is silent');
   await accept();
 });
+
+test("the node's time is unknown before welcome, and goes on without a connection", async (t) => {
+  const { k, accept } = await stand(t);
+  assert.equal(k.nodeTime, undefined);
+  await accept(0, { now: Date.now() - HOUR });
+  await eventually('live', () => k.state === 'live');
+  await k.pause();
+  assert.ok(Math.abs(Date.now() - HOUR - k.nodeTime) < 60_000, `${k.nodeTime}`);
+});
+
+test('a deadline is a whole number, and an endless one is not sent', async (t) => {
+  const { k, accept } = await stand(t);
+  const n = await accept(0, { pipelining: true });
+  for (const [subject, expiresMs] of [['/t/a', HOUR + 0.5], ['/t/b', Infinity]]) k.publish(subject, 1, { expiresMs }).catch(() => {});
+  assert.deepEqual([Number.isInteger((await n.hear('pub')).expires), 'expires' in (await n.hear('pub'))], [true, false]);
+});

@@ -234,7 +234,7 @@ class Run {
       this.subs.set(name, { told: queue });
       return;
     }
-    const options = { headers: o.headers, ack: o.ack, mid: o.mid, as: 'data' in o ? 'json' : undefined, replyMs: o.reply_ms, after: o.after };
+    const options = { headers: o.headers, ack: o.ack, mid: o.mid, as: 'data' in o ? 'json' : undefined, expiresMs: o.expires_ms, replyMs: o.reply_ms, after: o.after };
     this.pubs.set(name, queue);
     const through = this.subs.get(o.list);
     const acked = ({ position, ...fields }) => queue.push(['acked', { ...fields, pos: position, values: through?.values }]);
@@ -258,7 +258,7 @@ class Run {
     } else if (what === 'welcome') {
       conn.send(JSON.stringify({
         op: 'welcome', version: 1, node: node.name, session: `${node.name}-session`, heartbeat_ms: 25000, max_frame_bytes: 1048576, auth: 'none', now: Date.now(),
-        ...JSON.parse(rest || '{}'),
+        ...fill(JSON.parse(rest || '{}'), this.vars),
       }));
     } else if (what === 'ping') {
       conn.ws.ping('4711');
