@@ -25,6 +25,11 @@ export interface Message<T = any> {
    * message do not have the field.
    */
   readonly json?: string;
+  /**
+   * The value's bytes, whatever its kind is; undefined for the kind `null`. Use it for binary values, of which some happen
+   * to be text or JSON. Like `json`, it is computed when it is read, and copies of the message do not have it.
+   */
+  readonly bytes?: Uint8Array;
   /** The record's headers; one that is not UTF-8 is a Uint8Array. */
   headers: Record<string, string | Uint8Array>;
   /**
@@ -114,6 +119,13 @@ function dataOf(frame: string): string | undefined {
   return undefined;
 }
 
+const BYTES: PropertyDescriptor = {
+  get(this: Message): Uint8Array {
+    return this.kind === 'bytes' ? (this.value as Uint8Array) : new TextEncoder().encode(this.json ?? this.value);
+  },
+};
+const withBytes = (m: Message): Message => Object.defineProperty(m, 'bytes', BYTES);
+
 /** Returns the message for a `msg` op and its frame. @internal */
 export function message(a: Answer, position: Position, frame: string): Message {
   const headers: Message['headers'] = {};
@@ -121,10 +133,10 @@ export function message(a: Answer, position: Position, frame: string): Message {
     Object.defineProperty(headers, name, { value: v && typeof v === 'object' ? bytes(v.b64) : (v ?? ''), enumerable: true, configurable: true, writable: true });
   }
   const m = { subject: String(a.subject), position, timestamp: Number(a.ts), headers };
-  // The field `json` is not enumerable, so it has no effect when messages are compared, cloned or sent on.
-  if ('data' in a) return Object.defineProperty({ ...m, kind: 'json', value: a.data }, 'json', { get: () => dataOf(frame) });
-  if ('text' in a) return { ...m, kind: 'text', value: a.text };
-  if ('b64' in a) return { ...m, kind: 'bytes', value: bytes(a.b64) };
+  // The fields `json` and `bytes` are not enumerable, so they have no effect when messages are compared, cloned or sent on.
+  if ('data' in a) return withBytes(Object.defineProperty({ ...m, kind: 'json', value: a.data }, 'json', { get: () => dataOf(frame) }));
+  if ('text' in a) return withBytes({ ...m, kind: 'text', value: a.text });
+  if ('b64' in a) return withBytes({ ...m, kind: 'bytes', value: bytes(a.b64) });
   if (a.null !== true) throw new TidewireError('bad_request', 'a msg without a value');
   return { ...m, kind: 'null', value: null, ...(!!a.left && { left: true }) };
 }

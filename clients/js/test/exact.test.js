@@ -40,3 +40,19 @@ test('a string that is JSON is published as it is', async (t) => {
   void k.publish('/a', '{"id": 9007199254740993}').catch(() => {});
   assert.equal((await (await accept()).hear('pub')).text, '{"id": 9007199254740993}');
 });
+
+test("a message has its value's bytes, whichever field has carried them", async (t) => {
+  const { k, accept } = await stand(t);
+  const got = [];
+  k.subscribe('/a').on('message', (m) => got.push(m));
+  const n = await accept();
+  await n.subbed();
+  const cases = [
+    ['"data":{"a": 1.0} ', '{"a": 1.0} '], ['"data":"é"', '"é"'], ['"data":null', 'null'], ['"text":"\\b\\u0001é😀"', '\b\u0001é😀'], ['"text":""', ''],
+    ['"b64":"AP8="', [0, 255]], ['"null":true', undefined],
+  ];
+  cases.forEach(([field], i) => n.conn.send(`{"op":"msg","subject":"/a","pos":[0,1,${i + 1}],"ts":1,${field}}`));
+  await eventually('all', () => got.length === cases.length);
+  assert.deepEqual(got.map((m) => m.bytes), cases.map(([, want]) => (want === undefined ? want : new Uint8Array(Buffer.from(want)))));
+  assert.ok(got.every((m) => !('bytes' in { ...m })));
+});
