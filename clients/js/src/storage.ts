@@ -16,6 +16,7 @@ export interface VectorStorage {
 
 const SAVE_MS = 250;
 const CURSOR_SUFFIX = '%cursor'; // No subject ends like this, because two hexadecimal digits follow each % in one.
+const NO_CURSOR = '[]';
 
 /** What a `Keeper` needs of the subscription's `Scrollback`. @internal */
 export interface CursorOwner {
@@ -92,9 +93,13 @@ export class Keeper {
         // The cursor comes first, so that a crash cannot leave a new vector beside the cursor of an older start.
         const cursor = this._scrollback?._cursor;
         if (cursor && cursor !== this._storedCursor) {
-          const stored = this._storage.setItem(this._key + CURSOR_SUFFIX, cursor);
-          if (stored instanceof Promise) await stored;
-          this._storedCursor = cursor;
+          try {
+            const stored = this._storage.setItem(this._key + CURSOR_SUFFIX, cursor);
+            if (stored instanceof Promise) await stored;
+            this._storedCursor = cursor;
+          } catch (error) {
+            await this._dropCursor(error);
+          }
         }
         const written = this._storage.setItem(this._key, vector);
         if (written instanceof Promise) await written; // other storages have already written, which matters if the page is being closed
@@ -102,6 +107,15 @@ export class Keeper {
         this._fail('write', this._key, error);
       }
     } while (--this._asked);
+  }
+
+  /** Lets the vector be stored without its cursor. Rejects if the storage keeps an older one, which would mislead. */
+  private async _dropCursor(cause: unknown): Promise<void> {
+    const key = this._key + CURSOR_SUFFIX;
+    this._storedCursor = undefined;
+    const stored = await this._storage.getItem(key);
+    if (stored && stored !== NO_CURSOR) await this._storage.setItem(key, NO_CURSOR);
+    this._fail('write', key, cause);
   }
 
   private _fail(what: string, key: string, cause: unknown): void {

@@ -92,7 +92,7 @@ async function storedRoom(t, items, { subject = '/chat/7', filter, isFailing = (
   const { k, accept, nodes: [node] } = await stand(t);
   const writes = [];
   const setItem = async (key, value) => {
-    if (isFailing(key)) throw new Error('quota');
+    if (isFailing(key, value)) throw new Error('quota');
     writes.push([key, value]);
   };
   const s = k.subscribe(subject, { filter, storage: { getItem: (key) => items[key], setItem } });
@@ -125,6 +125,14 @@ test('a new vector is not stored beside the cursor of an older start', async (t)
   await s.close();
   assert.deepEqual([writes, errors[0]], [[], 'storage']);
 });
+
+for (const [name, items, before] of [['none is stored', {}, []], ['the older one is dropped', { [CURSOR]: '[[0,1,5]]' }, [[CURSOR, '[]']]]]) {
+  test(`a cursor that does not fit does not cost the vector, if ${name}`, async (t) => {
+    const { s, writes, errors } = await storedRoom(t, items, { isFailing: (key, value) => key === CURSOR && value !== '[]' });
+    await s.close();
+    assert.deepEqual([writes, errors], [[...before, [VECTOR, '[[0,1,89]]']], ['storage']]);
+  });
+}
 
 test('a page is stored without a further record, also an end that has a reason but no position', async (t) => {
   const { s, node, writes } = await storedRoom(t, {});
