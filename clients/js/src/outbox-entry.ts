@@ -55,6 +55,13 @@ export interface OutboxEntry {
   refusal?: { code: string; message: string };
 }
 
+/** A client tells the other tabs of each entry that it stores or deletes. Its field names must not change. @internal */
+export interface Announcement {
+  key: string;
+  /** The entry is stored in this session. Both are missing if it was deleted. */
+  stored?: { entry: OutboxEntry; session: string };
+}
+
 /** An origin says how a publish was made, which its options do not. @internal */
 export interface Origin {
   /** The publish was made through a list with this filter. */

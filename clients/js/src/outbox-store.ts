@@ -2,8 +2,9 @@ import { now } from './clock.js';
 import { newID } from './id.js';
 import { CHUNK_LENGTH } from './layers.js';
 import type { ListCache } from './list-cache.js';
-import { pendingOf, type OutboxEntry } from './outbox-entry.js';
+import { pendingOf, type Announcement, type OutboxEntry } from './outbox-entry.js';
 import type { Pending } from './publish.js';
+import type { TabMessage } from './tabs.js';
 import type { Identity } from './user.js';
 import type { UserStore } from './user-store.js';
 
@@ -37,7 +38,8 @@ const UNREADABLE_TIMEOUT_MS = 30_000;
  * lock. It also does so when it has a later publish to the same subject, because the lock's holder may be frozen.
  * Without Web Locks, every client takes over all entries. In each case the message id prevents duplicates in Kafka.
  *
- * A client announces each entry that it stores or deletes, so that the others list it and wait for its lock.
+ * A client announces each entry that it stores or deletes, so that the others list it and wait for its lock. They do
+ * not read the store for that, because their reads would delay its writes.
  *
  * A client keeps the lock of another one only while it is connected. A client that is paused or offline still lists the
  * entries as pending, but leaves the lock to whichever tab can send them, and asks for it again once it has connected.
@@ -52,7 +54,7 @@ export class OutboxStore {
   _urgentScan: Promise<void> | undefined;
   /** This is false if the last scan failed, in which case the store may hold entries that this client does not know. */
   _isRead = true;
-  /** Other open tabs send these publishes. They are in the order of their keys. */
+  /** Other open tabs send the publishes with these keys. */
   _others = new Map<string, Pending>();
 
   private _id = newID();
@@ -144,7 +146,7 @@ export class OutboxStore {
       throw error;
     }
     if (entry.until) await this._userStore._remove(`out/${key}`).catch(this._userStore._report);
-    if (entry.until) this._announce(key);
+    if (entry.until) this._announce({ key, stored: { entry, session } });
     return session;
   }
 
@@ -191,7 +193,7 @@ export class OutboxStore {
     this._ownKeys.delete(key);
     this._requestKeys.delete(key);
     this._releaseLock(clientOf(key));
-    this._announce(key);
+    this._announce({ key });
   }
 
   /** Deletes a refused entry, and tells the other tabs. */
@@ -202,10 +204,36 @@ export class OutboxStore {
     this._userStore._tabs._broadcast({ key });
   }
 
-  /** Has the other tabs list this entry, and wait for its lock. Without Web Locks a scan would take it over at once. */
-  _announce(key: string): void {
-    if (globalThis.navigator?.locks) this._askForScan(clientOf(key));
-    else this._userStore._tabs._broadcast({ isChanged: true });
+  /** Has the other tabs list an entry and wait for its lock, or stop listing it. Tabs of 0.12.0 scan the store for that. */
+  _announce(announced: Announcement): void {
+    const request = hasLocks() ? scanRequest(clientOf(announced.key)) : { isChanged: true };
+    this._userStore._tabs._broadcast({ ...request, announced });
+  }
+
+  /** Applies another tab's change after the scans that have begun, which may still show the state before it. */
+  _onAnnouncement(announced: Announcement, sender: EntrySender): void {
+    this._lastScan = this._lastScan.then(() => {
+      // Without Web Locks, a scan would take the entry over at once.
+      if (!this._closed.signal.aborted && !this._apply(announced, sender)) void this._scan(sender, !hasLocks());
+    });
+  }
+
+  /** Returns false if only a scan can tell what an announcement means for this client. */
+  private _apply({ key, stored }: Announcement, sender: EntrySender): boolean {
+    if (!stored) {
+      this._results.delete(key);
+      if (this._others.delete(key)) sender._othersChanged();
+      return true;
+    }
+    if (this._ownKeys.has(key)) return true;
+    if (!this._isRead || !this._userStore._knows(stored.session)) return false;
+    const pending = pendingOf(stored.entry, true);
+    if (this._hasLock(key) || sender._waitsFor(pending.subject, key) || sender._dependsOn(pending.mid)) return false;
+    if (this._hasEnded(key, pending)) return true;
+    this._others.set(key, pending);
+    if (hasLocks()) this._awaitLock(clientOf(key), sender);
+    sender._othersChanged();
+    return true;
   }
 
   /** Stops listing an entry for which another tab has a result. An acknowledgement does not end a request. */
@@ -226,9 +254,8 @@ export class OutboxStore {
     if (this._ownKeys.size) this._askForScan(this._id);
   }
 
-  /** Tabs of every release scan the store after an error, and no entry has a client's id as its key. */
   private _askForScan(id: string): void {
-    this._userStore._tabs._broadcast({ key: id, answer: { op: 'error' } });
+    this._userStore._tabs._broadcast(scanRequest(id));
   }
 
   /** Releases all locks, so that other clients can take over the remaining entries. */
@@ -347,6 +374,9 @@ export class OutboxStore {
     void this._lock(id, { signal: this._closed.signal }).then(async (isMine) => {
       this._requestedLocks.delete(id);
       if (!isMine) return;
+      await this._lastScan;
+      // A client that releases its lock because its publishes have ended has left nothing to take over.
+      if (this._isRead && ![...this._others.keys(), ...this._ownKeys].some((key) => clientOf(key) === id)) return this._releaseLock(id);
       await this._scan(sender);
       sender._resend();
     });
@@ -390,6 +420,11 @@ export class OutboxStore {
     this._id = newID();
   }
 }
+
+const hasLocks = (): boolean => !!globalThis.navigator?.locks;
+
+/** Tabs of every release scan the store after an error, and no entry has a client's id as its key. */
+const scanRequest = (id: string): TabMessage => ({ key: id, answer: { op: 'error' } });
 
 const keyOf = (itemKey: string): string => itemKey.slice(itemKey.indexOf('/') + 1);
 

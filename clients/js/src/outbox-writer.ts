@@ -30,8 +30,9 @@ export class OutboxWriter {
   /** Writes the entry and returns whether it is stored. A failure is reported to the application. */
   async _store(p: Publish, after?: Promise<unknown>): Promise<boolean> {
     try {
-      this._setSession(p, await this._outboxStore._write(p._key as string, p._entry, after));
-      this._outboxStore._announce(p._key as string);
+      const session = await this._outboxStore._write(p._key as string, p._entry, after);
+      this._setSession(p, session);
+      this._outboxStore._announce({ key: p._key as string, stored: { entry: p._entry, session } });
     } catch (cause) {
       this._reportUnstored(p, cause);
     }

@@ -474,7 +474,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     return (this._repairing ??= repair(this._outboxStore).catch(() => {}).finally(() => (this._repairing = undefined)));
   }
 
-  _onTabMessage({ key, answer, isChanged }: TabMessage): void {
+  _onTabMessage({ key, answer, isChanged, announced }: TabMessage): void {
+    if (announced) return this._outboxStore?._onAnnouncement(announced, this);
     if (isChanged && !this._isClosed) void this._scan(true);
     if (!key) return;
     if (!answer) return this._refusals._drop(key);

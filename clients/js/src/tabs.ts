@@ -1,4 +1,5 @@
 import { unref } from './clock.js';
+import type { Announcement } from './outbox-entry.js';
 
 const LOCK_TIMEOUT_MS = 2000; // The tab that holds a lock may be frozen, so nobody waits longer than this.
 
@@ -17,6 +18,8 @@ export interface TabMessage {
   answer?: { op: string };
   /** The stored publishes have changed, but their tab still sends them. Only tabs without Web Locks say this. */
   isChanged?: boolean;
+  /** This is the change itself, which spares the scan. The other fields are then only for tabs of 0.12.0. */
+  announced?: Announcement;
 }
 
 const inThisPage = new Set<Tabs>(); // React Native has no BroadcastChannel, but an app may have several clients.

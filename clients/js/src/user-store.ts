@@ -97,6 +97,11 @@ export class UserStore {
     return runningLogouts.get(this._prefix);
   }
 
+  /** Returns whether another client uses this store, and not a different one with the same name. */
+  _knows(session: string): boolean {
+    return this._sessions.includes(session);
+  }
+
   /** Returns this user's keys, sorted and without the prefix. */
   _keys(): Promise<string[]> {
     return this._sharedRead('', () => this._items._list());

@@ -38,6 +38,31 @@ for (const hasLocks of [true, false]) {
     assert.deepEqual(node.pubs.map((op) => op.data), [1, 2]);
   });
 
+  test(`${locks}, an idle tab does not read the store while another one publishes`, async (t) => {
+    useLocks(t, hasLocks);
+    const { store, open } = await tabs(t);
+    let calls = 0;
+    const [idle, k] = [await open({ store: memoryStore(store.items, async () => calls++) }), await open()];
+    const shown = new Set();
+    idle.on('pending', () => shown.add(valuesOf(idle)));
+    await sleep(100);
+    calls = 0;
+    for (const n of [1, 2, 3]) await k.publish('/t/a', n);
+    await sleep(100);
+    assert.deepEqual([calls, ['1', '2', '3'].every((n) => shown.has(n)), idle.pending], [0, true, []]);
+  });
+
+  test(`${locks}, a tab lists nothing of a different store with the same name`, async (t) => {
+    useLocks(t, hasLocks);
+    const { open } = await tabs(t);
+    const [other, k] = [await open({ store: memoryStore() }), await open()];
+    await k.pause();
+    k.publish('/t/a', 1).catch(() => {});
+    await eventually('stored', () => k.pending[0].isStored);
+    await sleep(100);
+    assert.deepEqual(other.pending, []);
+  });
+
   test(`${locks}, a tab follows another one's request to its end, beside one that goes on`, async (t) => {
     useLocks(t, hasLocks);
     const { node, open } = await tabs(t);
