@@ -53,6 +53,7 @@ export interface Publish {
   // These fields track the sending.
   _state: PublishState;
   _wait?: Wait; // It says for which subscriptions the publish waits. One that was taken over waits for none.
+  _isOfOpenTab?: boolean; // It was taken over without its lock, because a publish of this client waited for it.
   _isLast?: boolean; // The close of the client has ended that wait, so the closed outbox still sends this attempt.
   _isOvertaken?: boolean; // A later publish of its subject was sent before the answer, so this one is not retried.
   _connection?: Connection; // The current attempt uses this connection. It is cleared for a retry.

@@ -115,10 +115,15 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   /**
    * A publish waits for its acknowledgement, and was not made during the current pause. One that waits with `after`
-   * counts too, because the earlier request may be answered at any moment.
+   * counts too, because the earlier request may be answered at any moment. One that is left to its own tab does not.
    */
   get _hasUnsent(): boolean {
-    return [...this._queues.values()].some((queue) => queue.some((p) => !isIn(p, 'deferred')));
+    return [...this._queues.values()].some((queue) => queue.some((p) => !isIn(p, 'deferred') && (!p._isOfOpenTab || this._isOurs(p))));
+  }
+
+  /** Returns whether this client must send a publish, and so the earlier ones of its subject. */
+  private _isOurs(p: Publish): boolean {
+    return !!p._resolve || this._dependsOn(p.mid) || !!this._outboxStore?._hasLock(p._key as string);
   }
 
   /** A publish that may not be retried is in flight, so it would fail if the connection were replaced. */
@@ -499,7 +504,8 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     // been sent.
     const isFirst = (): boolean => !this._queues.get(subject)?.some((p) => clientOf(p._key ?? '') === clientOf(key));
     const { tried = (entry.once ? entry.sent : isFirst()) ? [0, parseInt(key)] : null } = entry;
-    this._add({ ...this._make(subject, mid, entry), _key: key, _session: session, _lastWrite: 'stored', _tried: tried });
+    const isOfOpenTab = !this._outboxStore?._hasLock(key);
+    this._add({ ...this._make(subject, mid, entry), _key: key, _session: session, _lastWrite: 'stored', _tried: tried, _isOfOpenTab: isOfOpenTab });
   }
 
   private async _removeForeign(outboxStore: OutboxStore): Promise<void> {
@@ -603,8 +609,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
   private _begin(p: Publish, queue: Publish[], c: Connection): void {
     const index = queue.indexOf(p);
     // The tab that has the lock sends what a closed tab has left, unless a publish of this client waits behind it.
-    const isOurs = (one: Publish): boolean => !!one._resolve || this._dependsOn(one.mid) || !!this._outboxStore?._hasLock(one._key as string);
-    if (!queue.some((one, i) => i >= index && isOurs(one))) return;
+    if (!queue.some((one, i) => i >= index && this._isOurs(one))) return;
     if (this._dependents._mustWait(p)) return this._watchReplies();
     if (p._entry.reply && !this._replies._areReadable) return this._replies._check(p);
     if (this._starts._mustWait(p._wait, c)) return;

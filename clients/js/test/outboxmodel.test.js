@@ -229,4 +229,5 @@ async function play(sim) {
   assert.deepEqual(world.node.errors, []);
 }
 
-testModel('publishes are written once or failed, and the lifecycle holds', import.meta.url, `1-150,${PINNED_SEEDS}`, play);
+// Seed 173 found a hidden page that never paused because of another tab's publishes.
+testModel('publishes are written once or failed, and the lifecycle holds', import.meta.url, `1-150,173,${PINNED_SEEDS}`, play);
