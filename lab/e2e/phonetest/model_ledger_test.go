@@ -22,6 +22,7 @@ type note struct {
 
 	owed      bool   // it was shown as pending and stored, so it must be written or handed back
 	unsafe    bool   // the app has heard that it is not stored, and has got its content
+	raced     bool   // another tab may have sent it while it was withdrawn
 	acked     bool   // it must be in Kafka
 	never     string // why it must not be in Kafka; empty: it may
 	refusal   string // the code with which it was seen among the refused ones
@@ -37,7 +38,8 @@ type note struct {
 type ledger struct {
 	author   string
 	hasTabs  bool
-	launches int // of the app, so far
+	mayRace  bool // Its tabs have no Web Locks, so one may withdraw a publish just as another sends it.
+	launches int  // of the app, so far
 	notes    []*note
 }
 
@@ -61,10 +63,12 @@ func (l *ledger) hear(e event) error {
 	case e.What == "replied":
 		return l.replied(e)
 	case e.What == "withdrawn" && e.Fields["ok"] == true:
-		n.never, n.owed = "it was withdrawn", false
+		n.never, n.owed, n.raced = "it was withdrawn", false, l.mayRace
 	case e.What == "refused" && e.Name == lateReplies:
 		return l.reported(e.Fields)
 	case e.What == "refused":
+		// The caller may hear of a withdrawal before the tab that has asked for it.
+		n.raced = n.raced || l.mayRace && e.Fields["code"] == "aborted"
 		return n.failed(e.Fields)
 	case e.What == "error" && e.Name == "client":
 		return l.reported(e.Fields)
@@ -169,11 +173,11 @@ func (l *ledger) judge(records []kafkatest.Record) (wrong, missing error) {
 			return fmt.Errorf("%s was written as the user %q", n.mid, headers[bridge.HeaderUser]), nil
 		case written[n]:
 			return fmt.Errorf("%s was written twice", n.mid), nil
-		case n.never != "":
+		case n.never != "" && !n.raced:
 			return fmt.Errorf("%s was written, although %s", n.mid, n.never), nil
 		case "/notes/"+string(r.Key) != n.subject || string(r.Value) != text(n.data) || headers["note"] != n.mid:
 			return fmt.Errorf("%s was written as %s: %s with %v", n.mid, r.Key, r.Value, headers), nil
-		case n.unordered:
+		case n.unordered, n.raced:
 		default:
 			if i := slices.IndexFunc(ordered, n.mustPrecede); i >= 0 {
 				return fmt.Errorf("%s has overtaken %s", ordered[i].mid, n.mid), nil

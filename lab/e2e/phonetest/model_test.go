@@ -70,6 +70,7 @@ type modelTab struct {
 func runModel(t *testing.T, h *handset, seed uint64, tabs int) {
 	m := &model{handset: h, ledger: ledger{author: h.user("anna"), hasTabs: tabs > 1}, shop: h.newShop("rows"), views: newViews(h),
 		lists: map[string]*view{}, tabs: make([]*modelTab, tabs), random: rand.New(rand.NewPCG(seed, 0))}
+	m.ledger.mayRace = tabs > 1 && h.options["locks"] == false
 	defer func() {
 		if t.Failed() {
 			// These counts tell a client that has stopped from a node that does not answer.
