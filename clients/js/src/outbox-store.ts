@@ -117,12 +117,16 @@ export class OutboxStore {
     for (const key of this._ownKeys) this._awaitLock(clientOf(key), sender);
   }
 
-  /** Returns a new key that sorts after all waiting entries that the last scan saw. */
-  _newKey(): string {
+  /**
+   * Returns a new key that sorts after all waiting entries that the last scan saw. A page that is being left takes no
+   * lock, which would keep it out of the back/forward cache. So any tab may take such an entry over at once.
+   */
+  _newKey(isPageLeft = false): string {
     this._time = Math.max(this._time, Date.now());
-    const key = `${String(this._time).padStart(15, '0')}-${String(++this._count).padStart(9, '0')}/${this._id}`;
+    const id = isPageLeft && !this._ownLock ? newID() : this._id;
+    const key = `${String(this._time).padStart(15, '0')}-${String(++this._count).padStart(9, '0')}/${id}`;
     this._ownKeys.add(key);
-    this._ownLock ??= this._lock(this._id, {});
+    if (!isPageLeft) this._ownLock ??= this._lock(this._id, {});
     return key;
   }
 

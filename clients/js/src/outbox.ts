@@ -282,7 +282,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     if (!outboxStore) return;
     for (const p of publishes) {
       if (!p._resolve || !isIn(p, 'deferred', 'queued', 'preparing')) continue;
-      p._key ??= outboxStore._newKey();
+      p._key ??= outboxStore._newKey(true);
       const queue = this._queues.get(p._subject) ?? [];
       const earlier = queue.slice(0, queue.indexOf(p));
       const c = (earlier[0] ?? p)._connection;

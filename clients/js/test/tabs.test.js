@@ -164,6 +164,18 @@ test('a page that comes back from the cache has written each publish once, and e
   assert.deepEqual(node.pubs.map((op) => op.data), [1, 2]);
 });
 
+test('a publish in pagehide asks for no lock, which would keep the page out of the cache', async (t) => {
+  const { node, store, k, leave, comeBack } = await page(t);
+  const request = t.mock.method(navigator.locks, 'request');
+  leave();
+  const acked = k.publish('/t/a', 1);
+  await eventually('sent and stored', () => node.pubs.length && keysOf(store, 'out').length);
+  assert.equal(request.mock.callCount(), 0);
+  comeBack();
+  await acked;
+  await eventually('empty', () => !keysOf(store, 'out').length);
+});
+
 test("a page that is left does not overtake another tab's publish", async (t) => {
   const { node, store, open, k, leave } = await page(t);
   const other = await open();
