@@ -55,6 +55,13 @@ export interface OutboxEntry {
   refusal?: { code: string; message: string };
 }
 
+/** A client tells the other tabs of each entry that it stores or deletes. Its field names must not change. @internal */
+export interface Announcement {
+  key: string;
+  /** The entry is stored in this session. Both are missing if it was deleted. */
+  stored?: { entry: OutboxEntry; session: string };
+}
+
 /** An origin says how a publish was made, which its options do not. @internal */
 export interface Origin {
   /** The publish was made through a list with this filter. */
@@ -87,6 +94,12 @@ export function newEntry({ subject, mid }: Pick<Pending, 'subject' | 'mid'>, val
  * @internal
  */
 export const mergeTried = (a: Tried | undefined, b: NonNullable<Tried>): Tried => (!a ? b : a[0] ? [Math.min(a[0], b[0]), Math.max(a[1], b[1])] : a);
+
+/** Returns the deadline by the node's clock, which is `skew` ahead. One that is too far away for the protocol is none. @internal */
+export function deadlineOf({ expires }: OutboxEntry, skew: number): number | undefined {
+  const deadline = Math.ceil((expires ?? Infinity) + skew);
+  return Number.isSafeInteger(deadline) ? deadline : undefined;
+}
 
 /** Converts an entry to the public type `Pending`. Throws if the entry does not hold a valid publish. @internal */
 export function pendingOf({ op, reply, replyMs, until }: OutboxEntry, isStored: boolean): Pending {

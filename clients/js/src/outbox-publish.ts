@@ -13,11 +13,11 @@ import type { Wait } from './starts.js';
  * | from | to | when |
  * | --- | --- | --- |
  * | `deferred` | `queued` | the client resumes |
- * | `queued` | `preparing` | it is the first of its subject, there is a connection, and it waits for no other request and no subscription. The attempt is being stored |
+ * | `queued` | `preparing` | it is the first of its subject or may follow the earlier ones, there is a connection, and it waits for no other request and no subscription. The attempt is being stored |
  * | `preparing` | `sent` | the attempt goes to the node |
  * | `queued`, `preparing`, `sent` | `backoff` | the node or the store asks for a later attempt, or a login is needed |
- * | `backoff` | `queued` | that wait is over |
- * | `preparing`, `sent`, `backoff` | `queued` | the connection ends, or an older publish was taken over and comes first |
+ * | `backoff` | `queued` | that wait is over, which after `skipped` is at once |
+ * | `preparing`, `sent`, `backoff` | `queued` | the connection ends, or an earlier publish of its subject must be sent first |
  * | any but `ended` | `awaitingReply` | it is a request, and this tab or another one may have written it |
  * | any but `ended` | `ending` | it is refused, expires, or is withdrawn or aborted. The store must record that first |
  * | `ending` | `queued`, `deferred` | a withdrawal has failed |
@@ -53,6 +53,7 @@ export interface Publish {
   // These fields track the sending.
   _state: PublishState;
   _wait?: Wait; // It says for which subscriptions the publish waits. One that was taken over waits for none.
+  _isOfOpenTab?: boolean; // It was taken over without its lock, because a publish of this client waited for it.
   _isLast?: boolean; // The close of the client has ended that wait, so the closed outbox still sends this attempt.
   _isOvertaken?: boolean; // A later publish of its subject was sent before the answer, so this one is not retried.
   _connection?: Connection; // The current attempt uses this connection. It is cleared for a retry.
