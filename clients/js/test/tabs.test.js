@@ -38,6 +38,31 @@ for (const hasLocks of [true, false]) {
     assert.deepEqual(node.pubs.map((op) => op.data), [1, 2]);
   });
 
+  test(`${locks}, an idle tab does not read the store while another one publishes`, async (t) => {
+    useLocks(t, hasLocks);
+    const { store, open } = await tabs(t);
+    let calls = 0;
+    const [idle, k] = [await open({ store: memoryStore(store.items, async () => calls++) }), await open()];
+    const shown = new Set();
+    idle.on('pending', () => shown.add(valuesOf(idle)));
+    await sleep(100);
+    calls = 0;
+    for (const n of [1, 2, 3]) await k.publish('/t/a', n);
+    await sleep(100);
+    assert.deepEqual([calls, ['1', '2', '3'].every((n) => shown.has(n)), idle.pending], [0, true, []]);
+  });
+
+  test(`${locks}, a tab lists nothing of a different store with the same name`, async (t) => {
+    useLocks(t, hasLocks);
+    const { open } = await tabs(t);
+    const [other, k] = [await open({ store: memoryStore() }), await open()];
+    await k.pause();
+    k.publish('/t/a', 1).catch(() => {});
+    await eventually('stored', () => k.pending[0].isStored);
+    await sleep(100);
+    assert.deepEqual(other.pending, []);
+  });
+
   test(`${locks}, a tab follows another one's request to its end, beside one that goes on`, async (t) => {
     useLocks(t, hasLocks);
     const { node, open } = await tabs(t);
@@ -82,7 +107,7 @@ for (const hasLocks of [true, false]) {
 
 // page makes this process a page, whose store answers no call once the page is left. The calls that it has got by then
 // take effect, as those of IndexedDB do.
-async function page(t, options) {
+async function page(t, options, ofNode) {
   const target = new EventTarget();
   const globals = { document: Object.assign(new EventTarget(), { visibilityState: 'visible' }) };
   for (const name of ['addEventListener', 'removeEventListener']) globals[name] = target[name].bind(target);
@@ -96,6 +121,7 @@ async function page(t, options) {
   }]));
   t.after(() => back?.resolve());
   const { node, open } = await tabs(t, store);
+  Object.assign(node, ofNode);
   Object.assign(globalThis, globals);
   t.after(() => Object.keys(globals).forEach((name) => delete globalThis[name]));
   const k = await open({ store: stalling, ...options });
@@ -138,6 +164,18 @@ test('a page that comes back from the cache has written each publish once, and e
   assert.deepEqual(node.pubs.map((op) => op.data), [1, 2]);
 });
 
+test('a publish in pagehide asks for no lock, which would keep the page out of the cache', async (t) => {
+  const { node, store, k, leave, comeBack } = await page(t);
+  const request = t.mock.method(navigator.locks, 'request');
+  leave();
+  const acked = k.publish('/t/a', 1);
+  await eventually('sent and stored', () => node.pubs.length && keysOf(store, 'out').length);
+  assert.equal(request.mock.callCount(), 0);
+  comeBack();
+  await acked;
+  await eventually('empty', () => !keysOf(store, 'out').length);
+});
+
 test("a page that is left does not overtake another tab's publish", async (t) => {
   const { node, store, open, k, leave } = await page(t);
   const other = await open();
@@ -148,6 +186,22 @@ test("a page that is left does not overtake another tab's publish", async (t) =>
   for (const subject of ['/t/a', '/t/b']) k.publish(subject, 2).catch(() => {});
   await eventually('sent and stored', () => node.pubs.length && keysOf(store, 'out').length === 3);
   assert.deepEqual(node.pubs.filter((op) => op.data === 2).map((op) => op.subject), ['/t/b']);
+});
+
+test('a page that is left does not overtake a publish that was put off among those in flight', async (t) => {
+  const { node, k, leave, comeBack } = await page(t, {}, { hasPipelining: true });
+  node.refuse = ({ data }) => (data === 2 ? { code: 'rate_limited', retry_ms: 60_000 } : undefined);
+  const [ws] = node.server.clients;
+  const send = ws.send.bind(ws);
+  ws.send = (frame) => frame.includes('skipped') || send(frame); // The third publish stays in flight.
+  for (const n of [1, 2, 3]) k.publish('/t/a', n).catch(() => {});
+  await eventually('sent', () => node.pubs.length === 3);
+  await sleep(100);
+  leave();
+  k.publish('/t/a', 4).catch(() => {});
+  await sleep(100);
+  comeBack();
+  assert.deepEqual(written(node), [1]);
 });
 
 test("a page that is left sends no publish of Anna's without her token", async (t) => {

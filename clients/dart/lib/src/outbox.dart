@@ -3,6 +3,7 @@ import 'dart:math';
 
 import 'cursor.dart';
 import 'environment.dart';
+import 'error_reports.dart';
 import 'exception.dart';
 import 'identity.dart';
 import 'link.dart';
@@ -13,6 +14,7 @@ import 'message.dart';
 import 'op.dart';
 import 'outbox_entry.dart';
 import 'outbox_store.dart';
+import 'pipeline.dart';
 import 'publish.dart';
 import 'reply.dart';
 import 'user_store.dart';
@@ -25,7 +27,8 @@ typedef Delivery = void Function(void Function(Reply) give);
 ///
 /// 1. A publish is stored before it is sent, and so is the time of each attempt. The node needs these times to search
 ///    Kafka for a duplicate.
-/// 2. Only the first publish of each subject is in flight. [_sendBehind] is the one exception.
+/// 2. A publish is sent before the answers to earlier ones of its subject only if these are all in flight, and the
+///    [Pipeline] admits it. [_sendWithoutWaiting] is the one exception.
 /// 3. A stored publish is never dropped for a missing or bad token.
 /// 4. The app learns of a refusal, and the next publish to the subject is sent, only once the refusal is stored.
 ///    Otherwise a restart could send the refused publish again.
@@ -34,8 +37,9 @@ typedef Delivery = void Function(void Function(Reply) give);
 /// 6. A request with `after` blocks its subject until the earlier request is answered or has ended.
 /// 7. A publish also blocks its subject while it waits for the start of an earlier subscription.
 /// 8. A publish that is made while the token seems to be another user's stays in memory until a node has answered.
+/// 9. Each failure is also an error of the client, unless the app has caused it or the publish stays in the store.
 final class Outbox implements Rider, ReplyHandler {
-  Outbox(this._links, ListCache listCache, this._listeners, this._heldBack, this._onChange)
+  Outbox(this._links, ListCache listCache, this._listeners, this._heldBack, this._errors, this._onChange)
     : _userStore = listCache.userStore,
       _outboxStore = OutboxStore(listCache) {
     _userStore.runWithRetry(_load);
@@ -56,6 +60,7 @@ final class Outbox implements Rider, ReplyHandler {
   final OutboxStore _outboxStore;
   final Set<Sink<Delivery>> _listeners; // They receive the replies to requests without a caller.
   final Map<OutboxEntry, Identity> _heldBack; // These entries wait for a node to name their author.
+  final ErrorReports _errors;
   final void Function() _onChange;
   late final _watches = Watches(_links, this);
   final _adding = <OutboxEntry>{}; // These entries are not stored yet.
@@ -70,6 +75,7 @@ final class Outbox implements Rider, ReplyHandler {
   Link get _link => _links.first;
   Login get _login => _links.settings.login;
   Iterable<OutboxEntry> get _queued => _outboxStore.waiting.where((entry) => !entry.isStoredAsSent);
+  bool get _isLastChance => isClosing && !_userStore.exists;
   Set<OutboxEntry> get _all => {..._outboxStore.waiting, ..._adding, ..._heldBack.keys};
 
   List<Pending> get pending => _userStore.isHidden ? [] : [for (final entry in _outboxStore.waiting) entry.pending];
@@ -113,15 +119,13 @@ final class Outbox implements Rider, ReplyHandler {
     _userStore.runWithRetry(_load);
   }
 
-  Future<Object> add(OutboxEntry entry) {
-    if (_isStopped) return Future.error(entry.failure('closed', 'the client is closed'));
-    if (entry.size > maxEntryBytes) {
-      return Future.error(entry.failure('too_large', 'a publish may have at most $maxEntryBytes bytes'));
-    }
+  void add(OutboxEntry entry) {
+    if (_isStopped) return lose(entry, 'closed', 'the client is closed');
+    if (entry.size > maxEntryBytes) return lose(entry, 'too_large', 'a publish may have at most $maxEntryBytes bytes');
     _dropAbandoned();
     final all = _all;
     if (all.length >= maxEntries || sizeOf(all) + entry.size > maxEntryBytes) {
-      return Future.error(entry.failure('queue_full', '${all.length} publishes wait: try later'));
+      return lose(entry, 'queue_full', '${all.length} publishes wait: try later');
     }
     entry.wait = _links.starts.newWait();
     _userStore.awaitsNode ? _heldBack[entry] = _login.current : _adding.add(entry);
@@ -129,12 +133,18 @@ final class Outbox implements Rider, ReplyHandler {
     _login.start(); // The token is fetched now, so that the entry gets an author even if no connection is attempted.
     noteAuthor();
     _adding.contains(entry) ? _store(entry) : _advance();
-    return entry.done.future;
+  }
+
+  /// Fails a publish that is neither kept as refused nor stored. An app that does not await it learns of that too.
+  void lose(OutboxEntry entry, String code, String message) {
+    final error = entry.failure(code, message);
+    entry.done.completeError(error);
+    if (!entry.isFromLossListener) _errors.reportLoss(error);
   }
 
   /// Stores the entries that were held back for the user whom a node has named, and fails the others.
   void admitHeldBack() {
-    if (_heldBack.isEmpty) return;
+    if (_heldBack.isEmpty) return _advance(); // The outbox may have connected only to ask whose keyless data it has.
     bool isForeign(OutboxEntry entry) => _userStore.isLocked || !_heldBack[entry]!.mayBe(_login.current);
     failHeldBack('other_user', 'another user has logged in before the answer', isForeign);
     _adding.addAll(_heldBack.keys);
@@ -148,7 +158,7 @@ final class Outbox implements Rider, ReplyHandler {
     final failed = [..._heldBack.keys.where(which)];
     for (final entry in failed) {
       _heldBack.remove(entry);
-      entry.done.completeError(entry.failure(code, message));
+      code == 'aborted' ? entry.done.completeError(entry.failure(code, message)) : lose(entry, code, message);
     }
     return failed.isNotEmpty;
   }
@@ -163,14 +173,17 @@ final class Outbox implements Rider, ReplyHandler {
   void _dropAbandoned() {
     final limit = clock().subtract(_abandonAfter).millisecondsSinceEpoch;
     bool isAbandoned(OutboxEntry entry) => entry.awaitsReply && !_hasReceiver(entry) && entry.until! < limit;
-    [..._outboxStore.waiting.where(isAbandoned)].forEach(_outboxStore.remove);
+    for (final request in [..._outboxStore.waiting.where(isAbandoned)]) {
+      _outboxStore.remove(request);
+      if (request.replyMs == 0) lose(request, 'uncertain', 'nobody has listened for the end of the request');
+    }
   }
 
   Future<void> _store(OutboxEntry entry) async {
     try {
       await _userStore.use(() => _outboxStore.add(entry));
     } on TidewireException catch (error) {
-      entry.done.completeError(entry.failure(error.code, error.message));
+      lose(entry, error.code, error.message);
     }
     _adding.remove(entry);
     _changed();
@@ -261,21 +274,22 @@ final class Outbox implements Rider, ReplyHandler {
         _userStore.pendingDeletes.add(entry.outName);
         code = 'uncertain';
       }
-      final error = entry.failure(code, otherUser.message);
-      entry.done.completeError(error);
-      _userStore.report(error);
+      lose(entry, code, otherUser.message);
     }
   });
 
   /// Fails all calls that still wait, after [stop]. An error has [code] only if its entry is not stored, not refused,
-  /// and certainly not written.
-  Future<void> end(String code, String message) async {
+  /// and certainly not written. What a logout has deleted from the store is no loss, so it is not reported.
+  Future<void> end(String code, String message, {bool isLogout = false}) async {
     final items = _all.isEmpty ? null : await _userStore.namesDespiteLock();
     for (final entry in _outboxStore.waiting) {
       final isStored = items?.contains(entry.outName) ?? true;
       final lost = entry.refusal ?? entry.failure(entry.mayBeWritten ? 'uncertain' : code, message);
-      entry.done.completeError(isStored ? entry.failure('stored', message) : lost);
-      if (!isStored && _userStore.exists) _userStore.report(lost); // The caller may have ended with an earlier process.
+      if (isStored || (isLogout && _userStore.exists)) {
+        entry.done.completeError(isStored ? entry.failure('stored', message) : lost);
+      } else {
+        lose(entry, lost.code, lost.message);
+      }
     }
     _outboxStore.waiting.clear();
     _outboxStore.refused.clear();
@@ -293,7 +307,9 @@ final class Outbox implements Rider, ReplyHandler {
     final needed = {..._outboxStore.waiting.map((entry) => entry.after).nonNulls};
     bool isAwaited(OutboxEntry entry) => _hasReceiver(entry) || (!entry.isAnswered && needed.contains(entry.mid));
     _watches.update({..._outboxStore.waiting.where((entry) => entry.awaitsReply && isAwaited(entry))});
-    _queued.isEmpty && _heldBack.isEmpty && !_userStore.isHidden ? _links.leave(_link, this) : _link.add(this);
+    _link.pipeline.retain({..._queued.map((entry) => entry.subject)});
+    final needsNode = _heldBack.isNotEmpty || _userStore.isHidden || _userStore.awaitsMove;
+    _queued.isEmpty && !needsNode ? _links.leave(_link, this) : _link.add(this);
   }
 
   void _expire() {
@@ -326,11 +342,14 @@ final class Outbox implements Rider, ReplyHandler {
     }
     if (_reloads > 0 || !_outboxStore.isLoaded) return; // Older entries may be about to be loaded.
     _expire();
-    final subjects = <String>{};
+    final seen = <String>{}, blocked = <String>{};
     for (final entry in _unblocked(_outboxStore.waiting)) {
-      if (subjects.add(entry.subject) && entry.stage == Stage.idle && entry.isActive && !entry.waitsForResume) {
-        _send(entry);
-      }
+      final isBehind = !seen.add(entry.subject);
+      // Only the first unsent entry of a subject is considered, so that attempts are stored and sent in order.
+      if (entry.stage == Stage.sent || !blocked.add(entry.subject)) continue;
+      if (entry.stage != Stage.idle || !entry.isActive || entry.waitsForResume) continue;
+      if (isBehind && (_isLastChance || !_link.pipeline.admits(entry.subject, entry.size))) continue;
+      _send(entry, isBehind: isBehind);
     }
   }
 
@@ -344,47 +363,53 @@ final class Outbox implements Rider, ReplyHandler {
     });
   }
 
-  Future<void> _send(OutboxEntry entry) async {
+  Future<void> _send(OutboxEntry entry, {required bool isBehind}) async {
     if (entry.hasAuthor && _link.hasLost(_login.current)) {
       return _refuse(entry, 'unauthenticated', 'its author is not logged in any more');
     }
     if (entry.isOvertaken) {
       return _refuse(entry, 'unavailable', 'a later publish was sent, so a retry could change their order');
     }
-    if (entry.size + envelope > _link.maxFrameBytes) {
-      return _refuse(entry, 'too_large', 'a publish may have ${_link.maxFrameBytes - envelope} bytes');
-    }
+    final pipeline = _link.pipeline;
+    final most = _link.maxFrameBytes - envelope - pipeline.envelope;
+    if (entry.size > most) return _refuse(entry, 'too_large', 'a publish may have $most bytes');
     if (!_watches.allow(entry) || _links.starts.mustWait(entry.wait)) return;
     final generation = _connectionGeneration;
     final skew = _link.skew;
     if (skew == null) return _refuse(entry, 'unavailable', 'the node is too old to recognise a retry: upgrade it');
     final op = entry.attempt(clock().millisecondsSinceEpoch + skew);
+    if (entry.expires case final expires? when pipeline.isSupported) op['expires'] = expires + skew;
+    final attempt = pipeline.begin(entry.subject, entry.size, isBehind: isBehind);
     entry.stage = Stage.storing;
     final isSaved = await _userStore
         .use(() => entry.done.isCompleted ? Future<void>.value() : _outboxStore.save(entry))
         .then((_) => true, onError: (Object _) => false);
-    if (generation != _connectionGeneration || entry.done.isCompleted) return;
-    if (!isSaved || entry.isExpired) {
+    if (generation != _connectionGeneration || entry.done.isCompleted) return attempt.cancel();
+    if (!isSaved || entry.isExpired || attempt.isObsolete) {
+      attempt.cancel();
       entry.undoAttempt();
-      return _retryAfter(entry, _pause);
+      return isSaved && !entry.isExpired ? _requeue(entry) : _retryAfter(entry, _pause);
     }
     entry.stage = Stage.sent;
-    _link.ask(op, (answer) => _answered(entry, answer));
-    if (isClosing && !_userStore.exists) _sendBehind(entry);
+    if (attempt.follows case final id?) op['follows'] = id;
+    attempt.sent(_link.ask(op, (answer) => _answered(entry, attempt, answer)));
+    if (_isLastChance && !isBehind) return _sendWithoutWaiting(entry);
+    if (pipeline.isPipelined(entry.subject)) _advance();
   }
 
   /// Sends a subject's next publish before the answer, since no store keeps it. The node keeps their order.
-  void _sendBehind(OutboxEntry previous) {
+  void _sendWithoutWaiting(OutboxEntry previous) {
     final later = _outboxStore.waiting.skipWhile((entry) => entry != previous).skip(1);
     final next = later.where((entry) => entry.subject == previous.subject && entry.isActive && !entry.isExpired);
     if (next.firstOrNull case final entry? when entry.reply == null && entry.stage == Stage.idle) {
       if (entry.waitsForResume) return;
       previous.isOvertaken = true;
-      _send(entry);
+      _send(entry, isBehind: false);
     }
   }
 
-  void _answered(OutboxEntry entry, Op answer) {
+  void _answered(OutboxEntry entry, Attempt attempt, Op answer) {
+    attempt.answered(isAcked: answer['op'] == 'acked');
     if (answer['op'] == 'acked') {
       if (entry.reply != null) return _awaitReply(entry);
       entry.done.complete(
@@ -401,6 +426,7 @@ final class Outbox implements Rider, ReplyHandler {
     }
     final error = TidewireException.from(answer);
     if (error.code != 'unavailable') entry.undoAttempt();
+    if (error.code == 'skipped') return _requeue(entry);
     if (retryAfter(answer) case final wait?) return _retryAfter(entry, wait);
     if (error.code == 'forbidden' && entry.after != null && entry.forbiddenRetries < _forbiddenRetryMs.length) {
       return _retryAfter(entry, Duration(milliseconds: _forbiddenRetryMs[entry.forbiddenRetries++]));
@@ -416,10 +442,12 @@ final class Outbox implements Rider, ReplyHandler {
   void _retryAfter(OutboxEntry entry, Duration wait) {
     entry.stage = Stage.waiting;
     _expire();
-    _link.later(wait, () {
-      entry.stage = Stage.idle;
-      _advance();
-    });
+    _link.later(wait, () => _requeue(entry));
+  }
+
+  void _requeue(OutboxEntry entry) {
+    entry.stage = Stage.idle;
+    _advance();
   }
 
   void _refuse(OutboxEntry entry, String code, String message) {
@@ -438,7 +466,7 @@ final class Outbox implements Rider, ReplyHandler {
     for (final entry in [..._outboxStore.waiting.where((entry) => entry.refusal != null)]) {
       await _outboxStore.markRefused(entry);
       entry.done.completeError(entry.refusal!);
-      if (!_userStore.isHidden) _userStore.report(entry.refusal!);
+      if (!_userStore.isHidden || !_userStore.exists) _userStore.report(entry.refusal!);
       if (entry.reply != null && !entry.isOwn) _deliver(entry, Reply(entry.pending, error: entry.refusal), () {});
       _changed();
     }

@@ -25,7 +25,7 @@ internal class Connection(
     private val settings: Settings,
     private val url: HttpUrl,
     private val opened: (Connection) -> Unit,
-    private val heard: (Op, size: Int) -> Unit,
+    private val heard: (Op, frame: String) -> Unit,
     private val latenessChanged: () -> Unit,
 ) {
     private lateinit var socket: Socket
@@ -47,6 +47,10 @@ internal class Connection(
 
     /** The cluster's clock minus the device's, in milliseconds. Null: the node's release does not tell its time. */
     var skew: Long? = null
+
+    /** The node's `welcome` replaces it. */
+    var pipeline = Pipeline(false, settings.platform.monotonic)
+        private set
 
     /** In unix milliseconds, because the monotonic clock stands still while a phone sleeps. */
     var lastFrameAt = 0L
@@ -79,7 +83,7 @@ internal class Connection(
                 val frame = next.getOrNull() ?: break
                 lateness?.check()
                 lastFrameAt = settings.platform.now()
-                handle(parseOp(frame), frame.length)
+                handle(parseOp(frame), frame)
                 yield()
             }
             closeCode = socket.closeCode
@@ -143,9 +147,12 @@ internal class Connection(
         return Job(scope.coroutineContext.job).also { renewal = it }
     }
 
-    private fun handle(op: Op, size: Int) {
+    private fun handle(op: Op, frame: String) {
         if (op.kind in SERVICES) hasServed = true
-        op.number("now")?.let { skew = it - settings.platform.now() }
+        op.number("now")?.let {
+            skew = it - settings.platform.now()
+            settings.skew = skew
+        }
         settings.warnings.addAll(op)
         val id = op.number("id")
         when {
@@ -158,7 +165,7 @@ internal class Connection(
                 val named = (op["nodes"] as? JsonArray).orEmpty().take(16).map { nodeUrl(it.jsonPrimitive.content) }
                 hints = named.filterNotNull().filter { it.isHttps || !url.isHttps } // never away from TLS
             }
-            else -> heard(op, size)
+            else -> heard(op, frame)
         }
     }
 
@@ -167,6 +174,7 @@ internal class Connection(
         lateness = Lateness(settings.platform, scope, latenessChanged)
         maxSilenceMs = 2 * requireNotNull(op.number("heartbeat_ms")).coerceIn(1000, 300_000)
         maxFrameBytes = requireNotNull(op.number("max_frame_bytes"))
+        pipeline = Pipeline(op.flag("pipelining") == true, settings.platform.monotonic)
         if (token == null && op.text("auth") == "required") {
             throw TidewireException("unauthenticated", "the node needs a token: pass one")
         }

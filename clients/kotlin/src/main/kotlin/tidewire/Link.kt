@@ -22,7 +22,11 @@ internal class Settings(
     val scope: CoroutineScope,
     val warnings: Warnings,
     val report: (TidewireException) -> Unit,
-)
+) {
+    /** This is the clock of the node that told its time last, minus the device's. Any thread may read it. */
+    @Volatile
+    var skew: Long? = null
+}
 
 /** A user of a link: a subscription or the outbox. */
 internal interface Rider {
@@ -35,8 +39,8 @@ internal interface Rider {
     /** The cluster refuses the connection or a request for now. It is tried again. */
     fun putOff(error: TidewireException) {}
 
-    /** An op of so many characters has come that answers no request. Throws if it breaks the protocol. */
-    fun heard(op: Op, size: Int) {}
+    /** An op has come that answers no request. Throws if it breaks the protocol. */
+    fun heard(op: Op, frame: String) {}
 
     /** The lateness of the connection has changed, or the node has sent `stale` or `fresh` for this rider. */
     fun freshnessChanged() {}
@@ -181,7 +185,7 @@ internal class Link(
         riders.toList().forEach { it.opened(connection) }
     }
 
-    private fun heard(op: Op, size: Int) = riders.toList().forEach { it.heard(op, size) }
+    private fun heard(op: Op, frame: String) = riders.toList().forEach { it.heard(op, frame) }
 
     private fun latenessChanged() = riders.toList().forEach { it.freshnessChanged() }
 

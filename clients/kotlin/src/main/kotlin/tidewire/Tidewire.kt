@@ -77,7 +77,7 @@ public class Tidewire internal constructor(
 
     private val confined = platform.confined
     private val scope = CoroutineScope(confined + SupervisorJob())
-    private val reports = MutableSharedFlow<TidewireException>(64, 0, BufferOverflow.DROP_OLDEST)
+    private val reports = MutableSharedFlow<TidewireException>(64, 2000, BufferOverflow.DROP_OLDEST)
     private val login: Login = Login(token, scope, platform, ::learned) { userStore.leaveIfKeyless() }
     private val warnings = Warnings { warning -> scope.launch { onWarning(warning) } }
     private val settings =
@@ -109,10 +109,19 @@ public class Tidewire internal constructor(
     }
 
     /**
-     * What the client copes with by itself, and each refused publish, also one of an earlier process. A new collector
-     * gets the last 64 first.
+     * What the client copes with by itself, and each publish that fails, with its content. That includes one of an
+     * earlier process, and one that a full outbox does not take, but none that you withdraw or that stays in the store.
+     * So a collector that publishes errors must skip the failures of its own publishes.
+     *
+     * A new collector gets the last 64 first, and a slow one misses what is more than 2,000 behind.
      */
     public val errors: SharedFlow<TidewireException> = reports.asSharedFlow()
+
+    /**
+     * The current time by the node's clock, in unix milliseconds like [Message.timestamp]. It is null until the first
+     * connection, and goes on while the client is offline.
+     */
+    public val nodeTime: Long? get() = settings.skew?.let { platform.now() + it }
 
     /** The publishes and requests that are stored and not answered, oldest first: now, and after each change. */
     public val pending: Flow<List<Pending>> = afterEarlierCalls(outbox.pending)
@@ -249,7 +258,8 @@ public class Tidewire internal constructor(
      * The value is [data], [text] or [bytes]. Without any, the record deletes its key.
      *
      * @param mid the same id with the same subject is the same record. The default is random.
-     * @param expires after this time no attempt starts, and the publish is refused with `expired` or `uncertain`.
+     * @param expires after this time no attempt starts, and a node refuses one that reaches it later. The publish then
+     *   ends with `expired` or `uncertain`.
      * @throws TidewireException if it is refused, or the client is closed first.
      */
     public suspend fun publish(
@@ -366,7 +376,9 @@ public class Tidewire internal constructor(
     /**
      * Closes the client, empties its lists, and deletes all that its key has stored, also the publishes that wait.
      *
-     * @throws TidewireException if the store fails, or is another user's. You may call it again.
+     * @throws TidewireException if the store fails, or is another user's. You may call it again. It also throws
+     *   `storage`, after the deletion, if it must leave data that was stored without a key and may be this user's.
+     *   Another call does not help then.
      */
     public suspend fun logout(): Unit = withContext(confined + NonCancellable) { end(isLogout = true) }
 
