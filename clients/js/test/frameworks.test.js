@@ -190,7 +190,7 @@ test('React drops the rows of the filter before when the user changes', async (t
   root.unmount();
 });
 
-test('React and TanStack DB show nothing of a store without a key before the token has shown its owner', async (t) => {
+test('React and TanStack DB show nothing of a store without a key before a node has shown its owner', async (t) => {
   const store = memoryStore();
   const { node, client } = await table(t);
   node.put('/orders/1', { id: 1, state: 'open' });
@@ -214,6 +214,7 @@ test('React and TanStack DB show nothing of a store without a key before the tok
   const loaded = rows.preload();
   await new Promise((resolve) => setTimeout(resolve, 600));
   assert.deepEqual([page.textContent, rows.size], ['0', 0]);
+  Object.assign(node, { isDown: false, holds: true, refuse: ({ op }) => op === 'pub' && { code: 'rate_limited', retry_ms: 60_000 } });
   answer(jwt('anna'));
   await loaded;
   await eventually('shown', () => page.textContent === '1 open;1' && rows.has(1));
