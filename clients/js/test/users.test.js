@@ -38,7 +38,7 @@ for (const [name, tokenOf, namesUsers] of [['JWTs', jwt, true], ['JWTs and nodes
     await eventually('refused', () => w.now.error);
     await assert.rejects(k.publish('/t/b', 2), { code: 'other_user', value: 2 });
     await assert.rejects(k.list('/t/*').forget(), { code: 'storage' });
-    assert.deepEqual([errors.map((e) => e.code), w.keys, k.pending, node.pubs], [['other_user'], '', [], []]);
+    assert.deepEqual([errors.map((e) => [e.code, e.value]), w.keys, k.pending, node.pubs], [[['other_user', undefined], ['other_user', 2]], '', [], []]);
     assert.deepEqual([keysOf(store, 'list').length, keysOf(store, 'out').length], [1, 1]);
     if (tokenOf === jwt) assert.ok(w.seen.every((s) => !s.records.size));
     user = 'anna';
