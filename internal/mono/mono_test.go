@@ -43,6 +43,7 @@ var timesOfDay = map[string]int{
 	"replication/seek.go":                       1, // a time that Kafka is asked about
 	"replication/disk/unsynced.go":              1, // when an entry was appended, which edges compare
 	"bridge/publish_coordinator.go":             1, // Kafka's timestamp
+	"bridge/publish.go":                         1, // is compared with a client's deadline
 	"bridge/internal/ledger/revocations.go":     1, // when a token was issued
 	"bridge/revoke.go":                          2, // when tokens were issued, and expire
 	"clients/go/attempts.go":                    1, // when a publish was tried, for a node that searches Kafka
