@@ -33,8 +33,8 @@ const isNobody = (who: Identity): boolean => !who.user && !Object.keys(claimsOf(
 const twice = <T>(call: () => Promise<T>): Promise<T> => call().catch(call);
 
 /**
- * Returns whether the key or a node shows that the client's user is `owner`. Unlike `isSame`, it needs evidence. A token
- * alone is none, because an app may still have the previous user's token when it already has the next one's key.
+ * Returns whether the key or a node shows that the client's user is `owner`. Unlike `isSame`, it needs evidence. A
+ * token alone is none, because an app may still have the previous user's token when it already has the next one's key.
  */
 function isProven(owner: Identity, { _who: who, _isConfirmed: isConfirmed }: Tokens, storeKey: string): boolean {
   if (!isSame(owner, who)) return false;
@@ -48,8 +48,8 @@ function isProven(owner: Identity, { _who: who, _isConfirmed: isConfirmed }: Tok
 }
 
 /**
- * Returns whether the key's part may have sent publishes, which the keyless ones would replace. It has not if it has never
- * reached a node, but only a cluster that names its users leaves a trace of that.
+ * Returns whether the key's part may have sent publishes, which the keyless ones would replace. It has not if it has
+ * never reached a node, but only a cluster that names its users leaves a trace of that.
  */
 const isInUse = (to: Part, from: Part): boolean => !!to._keys.length && (!!to._owner?.user || !from._owner?.user);
 
@@ -57,7 +57,7 @@ const isInUse = (to: Part, from: Part): boolean => !!to._keys.length && (!!to._o
  * Moves what was stored without a `storeKey` into the part of its owner's key.
  *
  * 1. The marker is written first and deleted last. While it exists, only its key continues the move, so a crash cannot
- *    divide the items between two users. It also keeps the verdict on the publishes, which the move itself would change.
+ *    divide the items between two users. It also keeps the verdict on the publishes, which the move would change.
  * 2. Each item is deleted only after its copy exists, and before the next one is copied, so the move needs little room.
  * 3. No item of the key's part is overwritten, because it is either the newer one or the copy from before a crash.
  * 4. The client uses its part only after `_run` has resolved. Otherwise it could send a publish whose original is still

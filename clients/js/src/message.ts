@@ -26,8 +26,8 @@ export interface Message<T = any> {
    */
   readonly json?: string;
   /**
-   * The value's bytes, whatever its kind is; undefined for the kind `null`. Use it for binary values, of which some happen
-   * to be text or JSON. Like `json`, it is computed when it is read, and copies of the message do not have it.
+   * The value's bytes, whatever its kind is; undefined for the kind `null`. Use it for binary values, of which some
+   * happen to be text or JSON. Like `json`, it is computed when it is read, and copies of the message do not have it.
    */
   readonly bytes?: Uint8Array;
   /** The record's headers; one that is not UTF-8 is a Uint8Array. */
@@ -133,7 +133,7 @@ export function message(a: Answer, position: Position, frame: string): Message {
     Object.defineProperty(headers, name, { value: v && typeof v === 'object' ? bytes(v.b64) : (v ?? ''), enumerable: true, configurable: true, writable: true });
   }
   const m = { subject: String(a.subject), position, timestamp: Number(a.ts), headers };
-  // The fields `json` and `bytes` are not enumerable, so they have no effect when messages are compared, cloned or sent on.
+  // The fields `json` and `bytes` are not enumerable, so comparing, cloning or sending a message ignores them.
   if ('data' in a) return withBytes(Object.defineProperty({ ...m, kind: 'json', value: a.data }, 'json', { get: () => dataOf(frame) }));
   if ('text' in a) return withBytes({ ...m, kind: 'text', value: a.text });
   if ('b64' in a) return withBytes({ ...m, kind: 'bytes', value: bytes(a.b64) });

@@ -95,7 +95,11 @@ export function newEntry({ subject, mid }: Pick<Pending, 'subject' | 'mid'>, val
  */
 export const mergeTried = (a: Tried | undefined, b: NonNullable<Tried>): Tried => (!a ? b : a[0] ? [Math.min(a[0], b[0]), Math.max(a[1], b[1])] : a);
 
-/** Returns the deadline by the node's clock, which is `skew` ahead. One that is too far away for the protocol is none. @internal */
+/**
+ * Returns the deadline by the node's clock, which is `skew` ahead. One that is too far away for the protocol is none.
+ *
+ * @internal
+ */
 export function deadlineOf({ expires }: OutboxEntry, skew: number): number | undefined {
   const deadline = Math.ceil((expires ?? Infinity) + skew);
   return Number.isSafeInteger(deadline) ? deadline : undefined;

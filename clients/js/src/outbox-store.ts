@@ -208,7 +208,7 @@ export class OutboxStore {
     this._userStore._tabs._broadcast({ key });
   }
 
-  /** Has the other tabs list an entry and wait for its lock, or stop listing it. Tabs of 0.12.0 scan the store for that. */
+  /** Has the other tabs list an entry and wait for its lock, or stop listing it. Tabs of 0.12.0 scan for that. */
   _announce(announced: Announcement): void {
     const request = hasLocks() ? scanRequest(clientOf(announced.key)) : { isChanged: true };
     this._userStore._tabs._broadcast({ ...request, announced });

@@ -14,9 +14,9 @@ import { errorsOf, jwt, keysOf, memoryStore, table, unkey, visit, watch } from '
 const stores = JSON.parse(readFileSync(new URL('support/stores-of-0.11.0.json', import.meta.url), 'utf8'));
 const [OWNED, OPAQUE, OWNERLESS] = ['no key and an owner with a JWT', 'no key and an owner with another token', 'no key and no owner'];
 const WHOLE = 'anna | sent,first,second,queued | refused';
-const HANDED_BACK = 'anna | sent | refused,first,second,queued';
+const ALL_REFUSED = 'anna | sent | refused,first,second,queued';
 const NOTHING = ' |  | ';
-const wholeOf = (name) => (name === OWNERLESS ? HANDED_BACK : WHOLE);
+const wholeOf = (name) => (name === OWNERLESS ? ALL_REFUSED : WHOLE);
 
 const itemsOf = (name) => new Map(Object.entries(stores[name]));
 const keyless = (items) => new Map([...items].filter(([key]) => key.startsWith('tidewire//')));
@@ -154,7 +154,7 @@ for (const hasLocks of [true, false]) {
     useLocks(t, hasLocks);
     const { open } = await device(t, memoryStore(itemsOf(OWNERLESS)));
     const both = ['anna', 'ben'].map((storeKey) => open({ storeKey, token: failing }));
-    await eventually('one has all', () => both.map((k) => k.shows()).sort().join() === [NOTHING, HANDED_BACK].join());
+    await eventually('one has all', () => both.map((k) => k.shows()).sort().join() === [NOTHING, ALL_REFUSED].join());
   });
 }
 
@@ -264,7 +264,7 @@ test('a crash at any call of the move does not change what becomes of the publis
     await dying.close();
     hasMoved = !keyless(items).size;
     const anna = open({ store: memoryStore(items), storeKey: 'anna', token: failing });
-    await eventually(`handed back after call ${at}`, () => anna.shows() === HANDED_BACK);
+    await eventually(`refused after call ${at}`, () => anna.shows() === ALL_REFUSED);
     await anna.close();
   }
 });
