@@ -116,7 +116,8 @@ func (p *pacedBroker) wait(ctx context.Context, maxBytes int) (f pacedFetch, err
 	return f, err
 }
 
-// After a throttle, fetches go on at three quarters of what was served: by their number or by their bytes, whichever allows more.
+// After a throttle, fetches go on at three quarters of what was served: by their number or by their bytes, whichever
+// allows more.
 func TestPacerCountsFetchesOrBytes(t *testing.T) {
 	const large, small, seconds = 1 << 20, 16 << 10, 5
 	for name, c := range map[string]struct{ served, servedSize, size, maxBytes, perSecond int }{

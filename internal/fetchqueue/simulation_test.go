@@ -239,7 +239,7 @@ func TestACrowdGetsTheCapacity(t *testing.T) {
 	}
 }
 
-// Once searches have timed out, those beyond the capacity cost no lookup, and the others no longer wait for the timeout.
+// Once searches have timed out, those beyond the capacity cost no lookup, and the others wait less than the timeout.
 func TestALastingOverloadIsRefusedAtOnce(t *testing.T) {
 	simulateEachBottleneck(t, func(s *simulation) {
 		const seconds = 10

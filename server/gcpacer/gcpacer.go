@@ -3,8 +3,8 @@
 // By default Go lets the heap grow by its live size between two collections, because the cost of a collection is
 // taken to grow with that size. But the cache's records hold no pointers, so they cost a collection almost nothing.
 // The pacer lowers GOGC until the slack is that of the heap outside the cache, plus a tenth of the cache. A node
-// that keeps allocating more than that each second gets more, so the pacer causes about one collection a second at most.
-// The memory limit still applies.
+// that keeps allocating more than that each second gets more, so the pacer causes about one collection a second at
+// most. The memory limit still applies.
 package gcpacer
 
 import (
