@@ -11,12 +11,15 @@ import (
 // those lookups would take most of the node's CPU or of its quota, for searches that then time out. So an overloaded
 // broker admits only enough searches to stay busy, and the others are refused before their lookups.
 //
-// A broker is overloaded from a search's timeout until no admitted search waits any more. So the limit never leaves a
-// broker idle. During a long pause for its quota it admits a single search, because lookups count towards the quota.
+// A broker is overloaded from a search's timeout until no admitted search waits any more, or until refusals have ended.
+// So the limit never leaves a broker idle, and also ends on a node that always has a search. During a long pause for
+// its quota, a broker admits a single search, because lookups count towards the quota.
 
 const (
 	// An overloaded broker admits the searches of maxAdmittedUsers at a time, and userBurst for each of them.
 	maxAdmittedUsers = MaxWidth
+	// An overload ends overloadMemory after the last refusal. By then the refused clients have tried again.
+	overloadMemory = 2 * QueueTimeout
 	// longPause tells the pauses of an exhausted quota from those that only space the fetches.
 	longPause = 500 * time.Millisecond
 )
@@ -55,7 +58,7 @@ func (c *core) admit(r *Request, brokers []string, now int64) bool {
 	}
 	for _, addr := range brokers {
 		b := c.broker(addr)
-		b.isOverloaded = b.isOverloaded && len(b.admitted) > 0
+		b.isOverloaded = b.isOverloaded && len(b.admitted) > 0 && time.Duration(now-b.lastRefusal) < overloadMemory
 		if b.admits(r.user, now) {
 			b.admitted[r.user]++
 			r.admittedAt = b

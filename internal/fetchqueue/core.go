@@ -60,6 +60,7 @@ type broker struct {
 	// admitted counts each user's searches that have yet to begin: see admission.go.
 	admitted     map[sched.User]int
 	isOverloaded bool
+	lastRefusal  int64 // A search was last refused then, whatever the obstacle was.
 
 	refusals  int64
 	refusedAt int64 // A search was last refused then while it waited for the broker itself.
@@ -371,6 +372,7 @@ func (c *core) refuse(r *Request, now int64) bool {
 
 func (c *core) countRefusal(f *flow, now int64) {
 	f.broker.refusals++
+	f.broker.lastRefusal = now
 	if c.waitsForBroker(f, now) {
 		f.broker.refusedAt = now
 	}

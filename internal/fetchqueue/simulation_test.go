@@ -267,6 +267,23 @@ func TestALastingOverloadIsRefusedAtOnce(t *testing.T) {
 	})
 }
 
+// A busy node always has some search between its admission and its first fetch. Its limit must end all the same.
+func TestAnOverloadEndsOnANodeThatIsNeverIdle(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		s.core.admit(&Request{user: user("slow lookup"), class: search}, []string{"a"}, s.now)
+		s.arrive(320, 10*time.Second, simReader{})
+		s.runFor(30 * time.Second)
+		var burst []*simReader
+		for range 100 {
+			burst = append(burst, s.ask(simReader{}))
+		}
+		s.runFor(time.Minute)
+		if served, _ := s.served(burst); served < len(burst) {
+			s.t.Errorf("after the overload, %d of %d searches are served", served, len(burst))
+		}
+	})
+}
+
 // One user alone overloads the broker. That one's searches are limited, and leave room for those of others.
 func TestOneUsersOverloadLeavesRoomForOthers(t *testing.T) {
 	simulateEachBottleneck(t, func(s *simulation) {
