@@ -12,8 +12,11 @@ import (
 // broker admits only enough searches to stay busy, and the others are refused before their lookups.
 //
 // A broker is overloaded from a search's timeout until no admitted search waits any more, or until refusals have ended.
-// So the limit never leaves a broker idle, and also ends on a node that always has a search. During a long pause for
-// its quota, a broker admits a single search, because lookups count towards the quota.
+// So the limit never leaves a broker idle, and also ends on a node that always has a search. A refusal prolongs the
+// overload only while at least half as many users wait for a fetch as are admitted. Otherwise slow lookups have filled
+// the limit, which would keep itself in force at a broker that has room.
+//
+// During a long pause for its quota, a broker admits a single search, because lookups count towards the quota.
 
 const (
 	// An overloaded broker admits the searches of maxAdmittedUsers at a time, and userBurst for each of them.
@@ -65,7 +68,11 @@ func (c *core) admit(r *Request, brokers []string, now int64) bool {
 			return true
 		}
 	}
-	c.countRefusal(&c.broker(brokers[0]).flows[search], now)
+	f := &c.broker(brokers[0]).flows[search]
+	if 2*len(f.order) >= len(f.broker.admitted) {
+		f.broker.lastRefusal = now
+	}
+	c.countRefusal(f, now)
 	return false
 }
 

@@ -60,7 +60,7 @@ type broker struct {
 	// admitted counts each user's searches that have yet to begin: see admission.go.
 	admitted     map[sched.User]int
 	isOverloaded bool
-	lastRefusal  int64 // A search was last refused then, whatever the obstacle was.
+	lastRefusal  int64 // A refusal has last prolonged the overload then, whatever the obstacle was.
 
 	refusals  int64
 	refusedAt int64 // A search was last refused then while it waited for the broker itself.
@@ -364,6 +364,7 @@ func (c *core) refuse(r *Request, now int64) bool {
 	default:
 		// The readers of a scan share its fetches, so the more of them wait, the more the broker serves.
 		f.broker.isOverloaded = f.broker.isOverloaded || f.class == search
+		f.broker.lastRefusal = now
 		c.countRefusal(f, now)
 	}
 	r.isRefused = true
@@ -372,7 +373,6 @@ func (c *core) refuse(r *Request, now int64) bool {
 
 func (c *core) countRefusal(f *flow, now int64) {
 	f.broker.refusals++
-	f.broker.lastRefusal = now
 	if c.waitsForBroker(f, now) {
 		f.broker.refusedAt = now
 	}

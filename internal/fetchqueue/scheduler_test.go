@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -134,6 +136,48 @@ func TestALongPauseAdmitsOneSearch(t *testing.T) {
 		time.Sleep(longPause)
 		if err := admit("paused"); err != nil {
 			t.Errorf("after the pause: %v", err)
+		}
+	})
+}
+
+// A broker stalls once. Afterwards it has room for all searches, but their lookups are so slow that more than
+// maxAdmittedUsers make them at a time.
+func TestSlowLookupsDoNotProlongAnOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const perSecond, seconds = 200, 15
+		const stall, lookup, fetch = 4 * time.Second, 300 * time.Millisecond, 2 * time.Millisecond
+		s, blocker := blockedScheduler(t)
+		time.AfterFunc(stall, blocker.End)
+		search := func(who sched.User) error {
+			r := s.NewSearch(who, 1)
+			if err := r.Admit(1, func(int) string { return "a" }); err != nil {
+				return err
+			}
+			defer r.Leave()
+			time.Sleep(lookup)
+			ticket := ticketOf(s, r)
+			defer ticket.End()
+			small := Fetch{Broker: "a", MaxBytes: 1}
+			err := r.Await(t.Context(), func(ctx context.Context) error { return ticket.Start(ctx, small) })
+			time.Sleep(fetch)
+			return err
+		}
+		var searches sync.WaitGroup
+		var early, late atomic.Int64
+		for i := range perSecond * seconds {
+			refusals := &early
+			if time.Duration(i)*time.Second/perSecond > stall+overloadMemory+2*time.Second {
+				refusals = &late
+			}
+			searches.Go(func() {
+				if search(user(strconv.Itoa(i))) != nil {
+					refusals.Add(1)
+				}
+			})
+			time.Sleep(time.Second / perSecond)
+		}
+		if searches.Wait(); early.Load() == 0 || late.Load() > 0 {
+			t.Errorf("%d searches were refused around the stall, and %d long after it", early.Load(), late.Load())
 		}
 	})
 }
