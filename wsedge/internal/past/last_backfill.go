@@ -10,8 +10,8 @@ import (
 	"github.com/tidewire/tidewire/internal/waitctx"
 )
 
-// This file lets a search wait until the index of keys covers its records. It holds no permit meanwhile, because
-// searches that the index can answer would wait too.
+// This file lets a search wait until the index of keys covers its records. It holds no permit and no admission
+// meanwhile, because searches that the index can answer would wait too, or be refused.
 
 const (
 	// backfillWait is how long a search waits for the index to cover its records.
@@ -23,14 +23,14 @@ const (
 // loadStored gives tails their next records from before the cache. Those that need a backfill try again until the
 // search stops waiting, and then stay stopped.
 func (s *keySearch) loadStored(ctx context.Context, tails []*keyTail) error {
-	if err := s.request.Admit(len(tails), func(i int) string { return s.svc.Backend.Leader(tails[i].tp()) }); err != nil {
-		return err
-	}
-	defer s.request.Leave()
 	atOnce := min(searchPartitions, 1+maxSearchReaders/int(s.svc.searches.Add(1)))
 	defer s.svc.searches.Add(-1)
 	for pause := minBackfillPause; ; pause = min(2*pause, maxBackfillPause) {
+		if err := s.request.Admit(len(tails), func(i int) string { return s.svc.Backend.Leader(tails[i].tp()) }); err != nil {
+			return err
+		}
 		err := waitctx.ForEach(ctx, len(tails), atOnce, func(ctx context.Context, i int) error { return tails[i].loadStored(ctx) })
+		s.request.Leave()
 		if err != nil {
 			return err
 		}

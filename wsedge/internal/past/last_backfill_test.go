@@ -2,12 +2,16 @@ package past
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
 	"github.com/tidewire/tidewire/wsedge/protocol"
+	"github.com/tidewire/tidewire/wsedge/rights"
 )
 
 // backfilledPartition has a second partition, which the index of keys does not cover yet.
@@ -68,4 +72,39 @@ func TestFullIndexIsNamedBeforeTheStart(t *testing.T) {
 			}
 		})
 	}
+}
+
+// partlyBackfilled answers for the key "new" that the index does not cover it yet, as after a failover.
+type partlyBackfilled struct{ Backend }
+
+func (b partlyBackfilled) Earlier(ctx context.Context, tp bridge.TopicPartition, key []byte, at bridge.Position, n int) (port.Earlier, error) {
+	if string(key) == "new" {
+		return port.Earlier{From: at, Stops: true, Limited: port.LastBackfilling}, nil
+	}
+	return b.Backend.Earlier(ctx, tp, key, at, n)
+}
+
+// During an overload, most searches wait for a backfill. They need no fetch, so the broker must still serve the rest.
+func TestSearchesThatAwaitABackfillKeepNoOthersOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys, last, capacity, perSecond, seconds = 40_000, 20, 16, 160, 20
+		r, topic := newIndexedRoom(t, keys, last)
+		topic.delay = func(bridge.Offset) time.Duration { return 100 * time.Millisecond }
+		r.svc.Backend = partlyBackfilled{topic}
+		uncovered, _ := protocol.ParseSubject("/t/new")
+		var searches sync.WaitGroup
+		for i := range bridge.Offset(perSecond * seconds) {
+			op := &protocol.Op{Subject: uncovered, Last: last}
+			if i%5 == 0 {
+				op.Subject = *keySubject(i * 337 % keys)
+			}
+			searches.Go(func() { _, _ = r.svc.Locate(rights.WithUser(t.Context(), rights.User{Name: fmt.Sprint(i)}), op) })
+			time.Sleep(time.Second / perSecond)
+		}
+		if served := topic.fetches.Load() / last; served < capacity*seconds*9/10 {
+			t.Errorf("the broker has served %d of %d rooms", served, capacity*seconds)
+		}
+		searches.Wait()
+		r.wantIdle()
+	})
 }
