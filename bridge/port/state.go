@@ -107,6 +107,9 @@ func (l fixedList) Read(ctx context.Context, before func(context.Context) error,
 	return l.read(ctx, before, emit)
 }
 
+// TopicPartition returns the partition whose state this is.
+func (s *State) TopicPartition() TopicPartition { return s.tp }
+
 // Len returns how many records there are to read. Deleted keys are among them if After was set.
 func (s *State) Len() int { return s.List.Len() }
 

@@ -133,10 +133,10 @@ func (r *ListReader) read(ctx context.Context, list *bridge.State, emit func(bri
 		if ticket != nil {
 			return nil
 		}
-		fetches := r.svc.Limits.Fetches
-		ticket = fetches.NewTicket()
-		ticket.Add(fetches.NewRequest(sched.User(r.who)), !r.isShort())
-		return ticket.Start(ctx, fetchqueue.Fetch{}) // The state's own fetches then wait for their brokers.
+		ticket = r.svc.Limits.Fetches.NewTicket()
+		ticket.Add(r.svc.Limits.Fetches.NewRequest(sched.User(r.who)), !r.isShort())
+		defer ticket.Answered(fetchqueue.Inconclusive) // The list keeps only the permit: its fetches need the place.
+		return ticket.Start(ctx, fetchqueue.Fetch{Broker: r.svc.Backend.Leader(list.TopicPartition())})
 	}, func(batch bridge.Replayed) error {
 		if ticket != nil {
 			ticket.Read(replayedBytes(batch))

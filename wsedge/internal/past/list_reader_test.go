@@ -1,6 +1,7 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/bridge/port"
+	"github.com/tidewire/tidewire/internal/fetchqueue"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/sched"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -101,6 +103,48 @@ func TestOnlyFetchesOfAListCount(t *testing.T) {
 			}
 		}
 	})
+}
+
+// brokerPerTopic has a broker for each topic, with the topic's name.
+type brokerPerTopic struct{ oneTopic }
+
+func (brokerPerTopic) Leader(tp bridge.TopicPartition) string { return tp.Topic }
+
+// Many lists wait for a broker that is slow, or pauses for its quota. Those of another broker must not wait with them.
+func TestListsDoNotWaitForAnotherBroker(t *testing.T) {
+	for name, pause := range map[string]time.Duration{"slow": 0, "paused": 10 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			svc := newRoom(t).svc
+			svc.Backend = brokerPerTopic{}
+			pauseEnds := map[string]time.Time{name: time.Now().Add(pause)}
+			read := func(user, broker string, delay time.Duration) {
+				head, tp := bridge.Position{Epoch: 1, Seqno: 1}, bridge.TopicPartition{Topic: broker}
+				fetch := fetchqueue.Fetch{Broker: broker, Pace: func() time.Duration { return time.Until(pauseEnds[broker]) }}
+				list := bridge.NewState(tp, bridge.TopicID{}, head, nil, func(ctx context.Context, before func(context.Context) error, emit func(bridge.Replayed) error) error {
+					ticket := svc.Limits.Fetches.NewInternalTicket()
+					err := cmp.Or(before(ctx), ticket.Start(ctx, fetch))
+					time.Sleep(delay)
+					ticket.End()
+					return cmp.Or(err, emit(bridge.Replayed{At: head, Fetched: 1000}))
+				})
+				if err := readList(t, svc.newListReader(rights.User{Name: user}, priorityOf(50)), list); err != nil {
+					t.Error(err)
+				}
+			}
+			var lists sync.WaitGroup
+			for i := range 200 {
+				lists.Go(func() { read(fmt.Sprint(i), name, time.Second) })
+			}
+			time.Sleep(500 * time.Millisecond)
+			began := time.Now()
+			if read("anna", "healthy", 0); time.Since(began) > 100*time.Millisecond {
+				t.Errorf("beside a %s broker, a list took %v", name, time.Since(began))
+			}
+			if lists.Wait(); svc.Limits.Fetches.PermitsHeld() > 0 {
+				t.Error("permits are left")
+			}
+		})
+	}
 }
 
 // On an edge node, lists fetch from the voter concurrently and without a CPU permit, up to maxPrefetches at a time.
