@@ -1,6 +1,7 @@
 package kafkaio
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"time"
@@ -90,6 +91,28 @@ func TestThrottled(t *testing.T) {
 		if n := r.logs.Count(`"level":"warn"`); n != 0 {
 			t.Errorf("%d warnings", n)
 		}
+	})
+}
+
+// A quota that was far too low for a moment gives a throttle of hours. Once it is corrected, the node must read again
+// without a restart.
+func TestAThrottleOfHoursEndsWithItsQuota(t *testing.T) {
+	simnet.Bubble(t, func(t *testing.T) {
+		c := kafkatest.Fake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "quota"))
+		kafkatest.NewManualProducer(t, c.Brokers()).Produce(rec("quota", 0, "k", "v"))
+		corrected := time.Now().Add(10 * time.Second)
+		c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			res := req.ResponseKind().(*kmsg.FetchResponse)
+			res.ThrottleMillis = int32(12 * time.Hour / time.Millisecond)
+			return res, nil, time.Now().Before(corrected)
+		})
+		r, tp := newRig(t, c.Brokers(), "quota"), bridge.TopicPartition{Topic: "quota"}
+		r.start(tp, 0)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		must(t, newReplayer(t, r).Replay(ctx, bridge.ReplayRange{TP: tp, To: 1}, func(bridge.Fetched) error { return nil }))
+		r.untilNext(tp, 1)
 	})
 }
 

@@ -29,6 +29,9 @@ const (
 	// requestTimeout is how long a broker may take to answer, in addition to the wait that the
 	// request allows.
 	requestTimeout = 10 * time.Second
+	// maxThrottle limits the wait after a throttled read. A quota that is far too low gives a throttle of hours, which
+	// would outlast its correction. If the quota still holds, the next fetch gets no records either.
+	maxThrottle = time.Minute
 )
 
 // errBadAnswer: an answer ends before its last field, or has an invalid length.
@@ -157,7 +160,7 @@ func (w *Conn) do(ctx context.Context, key protocol.ApiKey, version int16, flexi
 	if r.err == nil && key != protocol.ApiVersions {
 		// All answers but this one start with the throttle time in our versions.
 		throttle := reader{b: r.rest()}
-		w.mute(time.Duration(throttle.i32()) * time.Millisecond)
+		w.mute(min(time.Duration(throttle.i32())*time.Millisecond, maxThrottle))
 	}
 	return r.rest(), r.err
 }
