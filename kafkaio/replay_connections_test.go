@@ -2,6 +2,10 @@ package kafkaio
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"sync"
@@ -47,8 +51,11 @@ func (c countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-func newFarBroker(t *testing.T) *farBroker {
-	c := kafkatest.Fake(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "far"), kfake.SleepOutOfOrder())
+func newFarBroker(t *testing.T) *farBroker { return newSecureFarBroker(t, nil) }
+
+// newSecureFarBroker gives the clients a TLS configuration, unless that is nil.
+func newSecureFarBroker(t *testing.T, secure func() *tls.Config, opts ...kfake.Opt) *farBroker {
+	c := kafkatest.Fake(t, append(opts, kfake.NumBrokers(1), kfake.SeedTopics(1, "far"), kfake.SleepOutOfOrder())...)
 	b := &farBroker{t: t, fake: c, addr: c.Brokers()[0]}
 	b.delay.Store(int64(50 * time.Millisecond))
 	c.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
@@ -63,9 +70,9 @@ func newFarBroker(t *testing.T) *farBroker {
 		}
 		return res, nil, true
 	})
-	r := newRig(t, c.Brokers(), "far")
+	r := newRigWith(t, Config{Brokers: c.Brokers(), TLS: secure}, "far")
 	var err error
-	b.client, err = NewClient(Config{Brokers: c.Brokers(), DialNet: b.dial})
+	b.client, err = NewClient(Config{Brokers: c.Brokers(), TLS: secure, DialNet: b.dial})
 	must(t, err)
 	b.replayer = NewReplayer(b.client, r.topics, r.offsets)
 	t.Cleanup(b.replayer.Close)
@@ -238,6 +245,45 @@ func TestReplaysGiveConnectionsBack(t *testing.T) {
 			t.Errorf("the width is %d", b.width())
 		}
 	})
+}
+
+// A certificate expires. The open connections still work, and the replays could not replace one that they gave back.
+func TestARefusedCertificateCostsNoConnections(t *testing.T) {
+	for _, whose := range []string{"the broker's", "the node's"} {
+		t.Run(whose, func(t *testing.T) {
+			simnet.Bubble(t, func(t *testing.T) {
+				const expiresIn = 10 * time.Second
+				roots := x509.NewCertPool()
+				issue := func(owner string) []tls.Certificate {
+					template := &x509.Certificate{DNSNames: []string{"far"}, NotAfter: time.Now().Add(time.Hour)}
+					if owner == whose {
+						template.NotAfter = time.Now().Add(expiresIn)
+					}
+					public, private, err := ed25519.GenerateKey(nil)
+					must(t, err)
+					der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+					must(t, err)
+					cert, err := x509.ParseCertificate(der)
+					must(t, err)
+					roots.AddCert(cert)
+					return []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}
+				}
+				node := &tls.Config{Certificates: issue("the node's"), RootCAs: roots, ServerName: "far"}
+				broker := &tls.Config{Certificates: issue("the broker's"), ClientCAs: roots}
+				broker.ClientAuth = tls.RequireAndVerifyClientCert
+				b := newSecureFarBroker(t, func() *tls.Config { return node }, kfake.TLS(broker))
+				b.burst(100, time.Minute, nil)
+				time.Sleep(2 * expiresIn)
+				for range 4 {
+					b.burst(100, time.Minute, nil)
+					time.Sleep(wire.LimitTime)
+				}
+				if open, width := b.open.Load(), b.width(); open != wire.KeptConnections || width != wire.KeptConnections {
+					t.Errorf("%d connections are left, and the width is %d", open, width)
+				}
+			})
+		})
+	}
 }
 
 func TestABrokerThatIsDownFailsItsReadersSoon(t *testing.T) {

@@ -229,12 +229,20 @@ func (c *Client) dialNet(ctx context.Context, network, addr string) (net.Conn, e
 	return &frameGuard{Conn: sec}, nil
 }
 
+// isRefusedTLS reports whether one side has refused the other's certificate or TLS settings. A broker that has too many
+// connections closes a new one, or lets it wait, before any handshake.
+func isRefusedTLS(err error) bool {
+	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
+	_, isAlert := alertOf(err)
+	return isUnverified || isAlert
+}
+
 // open returns an authenticated connection, which renews its authentication by itself, and the
 // agreed protocol versions.
 func (c *Client) open(ctx context.Context, network, addr string) (_ net.Conn, _ map[protocol.ApiKey]int16, err error) {
 	defer func(caller context.Context) {
-		// Neither a refused login nor a caller that gives up says anything about the broker's limit of connections.
-		if err != nil && !IsRefused(err) && !errors.Is(caller.Err(), context.Canceled) {
+		// A refused login or certificate and a caller that gives up say nothing about the broker's limit of connections.
+		if err != nil && !IsRefused(err) && !isRefusedTLS(err) && !errors.Is(caller.Err(), context.Canceled) {
 			c.dialFailed(addr)
 		}
 		err = c.fitAdvice(addr, err)
