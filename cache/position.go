@@ -28,3 +28,11 @@ func (p Position) Compare(q Position) int {
 
 // After reports whether p is after q.
 func (p Position) After(q Position) bool { return p.Compare(q) > 0 }
+
+// Max returns the later one of p and q.
+func (p Position) Max(q Position) Position {
+	if q.After(p) {
+		return q
+	}
+	return p
+}

@@ -126,9 +126,7 @@ func (t *keyTail) loadCached() {
 	upTo, wanted, base := t.from, t.share(), t.log.Bounds().Base
 	items := t.log.OlderKey(index, s.op.Subject.Key, wanted)
 	// The items are complete after the later base: a fill may have lowered it meanwhile, and an eviction raised it.
-	if now := t.log.Bounds().Base; now.After(base) {
-		base = now
-	}
+	base = base.Max(t.log.Bounds().Base)
 	if t.from.After(base) {
 		t.from = base
 	}

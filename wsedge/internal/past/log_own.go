@@ -163,9 +163,7 @@ func (r *LogReader) requestOwn() (first *ownFetch) {
 		if f != nil {
 			passed = f.upTo
 		}
-		if passed.After(r.requested) {
-			r.requested = passed
-		}
+		r.requested = r.requested.Max(passed)
 		first, bytes, list = cmp.Or(first, f), bytes+run.bytes, candidatesAfter(list[1:], passed)
 		if !mayReadAhead || run.mayOverlap || isLong && reads.svc.Limits.Fetches.HasLongBacklog() {
 			break

@@ -253,6 +253,28 @@ func TestRoomsOfASmallTopicShareScans(t *testing.T) {
 	}
 }
 
+// A scan of 25 MB stays among the recent batches, so it serves the later rooms without a request to Kafka. Their own
+// fetches would use up a small quota.
+func TestRoomsShareAScanThatStaysInMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys, last, rooms = 2500, 20, 400
+		r, topic := newIndexedRoom(t, keys, last)
+		var readers sync.WaitGroup
+		for i := range bridge.Offset(rooms) {
+			readers.Go(func() {
+				if err := topic.open(r, i*337%keys, last); err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		readers.Wait()
+		if fetches := topic.fetches.Load(); fetches > rooms*last/4 {
+			t.Errorf("%d rooms have made %d fetches", rooms, fetches)
+		}
+	})
+}
+
 // A search goes through hundreds of versions that compaction has removed, without a fetch for each.
 func TestASearchPassesCompactedVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

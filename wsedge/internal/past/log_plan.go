@@ -101,7 +101,7 @@ func (r *LogReader) prefersScan() bool {
 	}
 	density := cost / max(q.sizes.between(from, to), wholeFetchBytes)
 	// A short scan stays among the recent batches, so it would also have served the readers that have just left.
-	isShort := q.sizes.between(from, to)*float64(len(r.reads.queues)) < maxRecentBytes/2
+	isShort := q.sizes.between(from, to)*float64(len(r.reads.queues)) < maxRecentBytes
 	if r.request.IsSearch() && !isShort && density < minSearchDensity {
 		return false
 	}

@@ -107,9 +107,7 @@ func (r *LogReader) Seek(at bridge.Position, how *bridge.Resolution, epoch bridg
 		r.Close()
 	}
 	// After a failover, a client's position is one of the old Kafka, and how.At is its translation.
-	if how.At.After(at) {
-		at = how.At
-	}
+	at = at.Max(how.At)
 	r.ahead, r.fetch, r.requested = port.Candidates{}, nil, bridge.Position{}
 	if r.tombstones != nil {
 		r.tombstones = &tombstoneInserter{gapTo: r.tombstones.gapTo}
