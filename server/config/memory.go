@@ -10,7 +10,7 @@ import (
 )
 
 // The default budgets, in percent of the node's memory. With the smaller fixed ones they leave the garbage
-// collector room below its limit, even if all are full at once: see docs/sizing.md.
+// collector room below its limit, even if all are full at once: see docs/reference/memory.md.
 const (
 	cachePercent   = 40 // for records and indexes together
 	recordsPercent = 25 // the most of all memory that records take, so that a node without states has more for connections

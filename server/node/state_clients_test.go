@@ -73,7 +73,7 @@ func TestClientsHoldTheState(t *testing.T) {
 				o.compareChanges(steady...)
 				o.grow(3)
 			case round == 52 && grows:
-				// After growth, the mapping misses some changes: see docs/topics.md.
+				// After growth, the mapping misses some changes: see docs/reference/subjects.md.
 				o.compareChanges(steady[0])
 			case round == 52:
 				o.compareChanges(steady...)

@@ -5,7 +5,7 @@ import { Stream } from './lib.mjs';
 
 // If a service worker forwards the request of an EventSource, Chromium loses the Last-Event-ID, or
 // ends the stream for good when its connection breaks. A page that opens its stream again by itself
-// misses nothing (docs/clients.md).
+// misses nothing (docs/reference/subscriptions.md).
 const FILES = {
   '/': ['text/html', '<!doctype html><title>passed on</title>'],
   '/worker.js': ['text/javascript', `

@@ -130,7 +130,7 @@ func checkWords(words []string) error {
 }
 
 // banAdvice says how to exclude users without a negation.
-const banAdvice = "give the member's row a status, and let the rule require the status active (see Bans in docs/authentication.md)"
+const banAdvice = "give the member's row a status, and let the rule require the status active (see Bans in docs/rules.md)"
 
 func isAnd(word string) bool {
 	return slices.Contains([]string{"and", "&&", "&"}, strings.ToLower(word))

@@ -73,7 +73,8 @@ func TestReferenceHasEveryOpAndField(t *testing.T) {
 
 // Every message in the reference, and in the pages with its details, is valid by the AsyncAPI description.
 func TestOpsAreAsDocumented(t *testing.T) {
-	pages := readPages(t, "docs/protocol.md", "clients/README.md", "docs/client-behaviour.md", "docs/clients.md")
+	pages := readPages(t, "docs/protocol.md", "clients/README.md", "docs/client-behaviour.md", "docs/clients.md",
+		"docs/offline.md", "docs/reference/subscriptions.md")
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(AsyncAPI(Server{}, []Topic{topic("orders", "{}")})))
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import "fmt"
 // A Reason classifies a Fault. It is used as a metric label, so it never contains text from a record.
 type Reason string
 
-// docs/topics.md describes these reasons.
+// docs/reference/subjects.md describes these reasons.
 const (
 	Missing         Reason = "missing"
 	Empty           Reason = "null_or_empty"

@@ -63,7 +63,7 @@ route:
   gateway: "" # its name, or namespace/name
   hostnames: []
   timeouts: {request: 0s} # a stream has no end. null for a gateway that refuses routes with timeouts
-  gke: false # true for a Gateway of Google Kubernetes Engine (docs/proxies.md)
+  gke: false # true for a Gateway of Google Kubernetes Engine (docs/kubernetes.md)
 
 # Only the nodes reach each other's cluster port. Lists of peers, as in a NetworkPolicy, say who else reaches which port; empty: everybody.
 networkPolicy:

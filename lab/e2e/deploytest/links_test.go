@@ -2,6 +2,7 @@ package deploytest
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -51,6 +52,40 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			}
 			if anchor != "" && !anchors(text(t, target))[anchor] {
 				t.Errorf("%s links to %s, which has no such heading", page, m[1])
+			}
+		}
+	}
+}
+
+// citation matches a page that source code names, with a heading in one of three forms: docs/rules.md#bans,
+// `docs/rules.md, "Bans"`, or `see Bans in docs/rules.md`.
+var citation = regexp.MustCompile(`(?:see ([A-Z][\w ]*) in |"([^"\n]+)" (?:in|of) )?` +
+	`\b((?:docs|clients)/[\w/-]+\.md)(?:#([\w-]+)|, "([A-Z][^"\n]*)"\))?`)
+
+// Every page that an error message, a comment, a deployment file or the console names exists, and has the heading
+// that is named with it.
+func TestCitedPagesExist(t *testing.T) {
+	grep := exec.CommandContext(t.Context(), "git", "grep", "-IlE", `(docs|clients)/[A-Za-z/-]+\.md`, "--", ":!*.md")
+	grep.Dir = root
+	files, err := grep.Output()
+	if _, noClone := os.Stat(root + ".git"); noClone != nil {
+		t.Skip("NOT RUN: the source is not in a clone")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for file := range strings.Lines(string(files)) {
+		file = strings.TrimSpace(file)
+		for _, m := range citation.FindAllStringSubmatch(exactText(t, root+file), -1) {
+			page, title := m[3], m[1]+m[2]+m[4]+m[5]
+			if _, err := os.Stat(root + page); err != nil {
+				t.Errorf("%s names %s: %v", file, page, err)
+				continue
+			}
+			for anchor := range anchors("# " + title) {
+				if !anchors(text(t, root+page))[anchor] {
+					t.Errorf("%s names %q in %s, which has no such heading", file, title, page)
+				}
 			}
 		}
 	}

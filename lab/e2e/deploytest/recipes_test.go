@@ -20,7 +20,7 @@ import (
 	"github.com/tidewire/tidewire/server/config"
 )
 
-// These tests run the recipes of docs/authentication.md with a node that has the settings of the page.
+// These tests run the recipes of the pages on permissions with a node that has the printed settings.
 
 func TestRecipeForBans(t *testing.T) {
 	n := startRecipe(t, "Bans", 0)
@@ -201,10 +201,17 @@ func startRecipe(t *testing.T, heading string, block int) recipeNode {
 	return startWithSettings(t, recipe(t, heading, block))
 }
 
+// recipePages are the pages in which recipe looks for a heading.
+var recipePages = []string{"docs/authentication.md", "docs/rules.md", "docs/chat.md", "docs/reference/permissions.md"}
+
 func recipe(t *testing.T, heading string, block int) (settings string) {
 	t.Helper()
-	_, section, _ := strings.Cut(exactText(t, root+"docs/authentication.md"), "\n### "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n##")
+	var all string
+	for _, page := range recipePages {
+		all += exactText(t, root+page)
+	}
+	_, section, _ := strings.Cut(all, "## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n#")
 	blocks := regexp.MustCompile("(?ms)^```ini\n(.*?)^```$").FindAllStringSubmatch(section, -1)
 	if block >= len(blocks) {
 		t.Fatalf("the page has %d blocks of settings under %q", len(blocks), heading)

@@ -14,6 +14,7 @@ import (
 const (
 	production     = "docs/production.md"
 	authentication = "docs/authentication.md"
+	permissions    = "docs/reference/permissions.md"
 	security       = "docs/security.md"
 	operations     = "docs/operations.md"
 	failover       = "docs/failover.md"
@@ -57,7 +58,7 @@ func (s *site) revoke() {
 	s.voters[0].run(s.block(authentication, "tidectl revoke -subject"))
 	s.awaitStatus(http.StatusUnauthorized, ben, stolen)
 	s.awaitStatus(http.StatusOK, carl)
-	s.voters[0].run(strings.Replace(s.block(authentication, "/admin/revoke"), `"ben"`, `"carl"`, 1))
+	s.voters[0].run(strings.Replace(s.block(permissions, "/admin/revoke"), `"ben"`, `"carl"`, 1))
 	s.awaitStatus(http.StatusUnauthorized, carl)
 }
 

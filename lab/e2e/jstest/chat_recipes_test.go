@@ -43,7 +43,7 @@ func tokensOf(users ...string) map[string]string {
 // The manual's room runs as it is printed. Eva writes offline with a wrong clock, and Ben forges a line and two edits.
 func TestRoomRecipe(t *testing.T) {
 	dir := install(t)
-	settings, source := printed(t, "docs/authentication.md", "Rooms in which members publish")
+	settings, source := printed(t, "docs/chat.md", "Rooms in which members publish")
 	brokers := kafkatest.Fake(t).Brokers()
 	createTopic(t, brokers, "members", "compact")
 	if err := kafkatest.Admin(brokers).CreateTopic(t.Context(), "chat", 6, 1, nil); err != nil {

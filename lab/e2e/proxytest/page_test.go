@@ -8,9 +8,13 @@ import (
 	"github.com/tidewire/tidewire/server/config"
 )
 
-// All variables that docs/proxies.md names exist, also those that no test here sets.
+// All variables that docs/proxies.md and docs/kubernetes.md name exist, also those that no test here sets.
 func TestPageNamesRealVariables(t *testing.T) {
 	b, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kubernetes, err := os.ReadFile("../../../docs/kubernetes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -18,7 +22,7 @@ func TestPageNamesRealVariables(t *testing.T) {
 	for _, v := range config.Variables() {
 		known[v.Name] = true
 	}
-	names := regexp.MustCompile(`TIDEWIRE_[A-Z_]+`).FindAllString(string(b), -1)
+	names := regexp.MustCompile(`TIDEWIRE_[A-Z_]+`).FindAllString(string(b)+string(kubernetes), -1)
 	for _, name := range names {
 		if !known[name] {
 			t.Errorf("there is no %s", name)

@@ -17,7 +17,7 @@ import (
 	"github.com/tidewire/tidewire/lab/e2e/nodetest"
 )
 
-// A recipe is the first three blocks of a section of docs/formats.md. They are about the table orders.
+// A recipe is the first three blocks of a section of docs/debezium.md. They are about the table orders.
 type recipe struct {
 	statements []string
 	connector  map[string]string
@@ -26,11 +26,11 @@ type recipe struct {
 
 func readRecipe(t *testing.T, heading string) recipe {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/formats.md")
+	page, err := os.ReadFile("../../../docs/debezium.md")
 	_, section, _ := strings.Cut(string(page), "\n## "+heading)
 	blocks := regexp.MustCompile("(?s)```\\w+\n(.*?)\n```").FindAllStringSubmatch(section, 3)
 	if len(blocks) < 3 {
-		t.Fatalf("docs/formats.md has no recipe under %q: %v", heading, err)
+		t.Fatalf("docs/debezium.md has no recipe under %q: %v", heading, err)
 	}
 	r := recipe{statements: strings.Split(blocks[0][1], "\n"), variables: map[string]string{}}
 	if err := json.Unmarshal([]byte(blocks[1][1]), &r.connector); err != nil {

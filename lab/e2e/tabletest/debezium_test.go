@@ -16,16 +16,16 @@ import (
 	"github.com/tidewire/tidewire/lab/e2e/nodetest"
 )
 
-// documented returns a block of docs/formats.md in a language: the first is number 0.
+// documented returns a block of docs/debezium.md in a language: the first is number 0.
 func documented(t *testing.T, language string, number int) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/formats.md")
+	page, err := os.ReadFile("../../../docs/debezium.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(blocks) <= number {
-		t.Fatalf("docs/formats.md has %d blocks of %s", len(blocks), language)
+		t.Fatalf("docs/debezium.md has %d blocks of %s", len(blocks), language)
 	}
 	return string(blocks[number][1])
 }

@@ -124,7 +124,7 @@ func ask(t *testing.T, db database, questions []question) verdict {
 	return v
 }
 
-// keyOf joins the columns of a key as docs/formats.md says.
+// keyOf joins the columns of a key as docs/reference/schemas.md says.
 func (tb *table) keyOf(row map[string]any) string {
 	first := fmt.Sprint(row[tb.keys[0].field])
 	if len(tb.keys) == 1 {
@@ -133,7 +133,7 @@ func (tb *table) keyOf(row map[string]any) string {
 	return fmt.Sprint(strings.NewReplacer("~", "~0", "/", "~1").Replace(first), "/", row[tb.keys[1].field])
 }
 
-// prefixes returns what precedes a row's key in its subjects. docs/topics.md says which values give none.
+// prefixes returns what precedes a row's key in its subjects. docs/reference/subjects.md says which values give none.
 func prefixes(row map[string]any) (all []string) {
 	part, mapped := row["part"]
 	if !mapped {

@@ -113,7 +113,7 @@ func TestRecordedDatabases(t *testing.T) {
 func (p product) replay(t *testing.T) {
 	run := loadRecording(t, p.name)
 	if !maps.Equal(run.Connector, readRecipe(t, p.heading).connector) {
-		t.Fatal("docs/formats.md has another connector than the recording: run make tables RECORD=1")
+		t.Fatal("docs/debezium.md has another connector than the recording: run make tables RECORD=1")
 	}
 	brokers := kafkatest.Fake(t).Brokers()
 	for _, topic := range run.topics() {
