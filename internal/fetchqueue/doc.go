@@ -13,6 +13,7 @@
 //
 //  1. Each fetch has a [class]. The classes that wait get equal shares of the bytes, so neither a crowd nor long
 //     replays starve the others. A class of bulk reads takes at most half of a broker's places, so others seldom wait.
+//     Small fetches need not wait for the rate behind a scan's, until they have read as many bytes.
 //  2. Within a class the oldest [Request] goes first. A reader that has begun therefore finishes before newer ones
 //     start. In the order of single fetches, each reader of a crowd would get some of its records, and none all.
 //  3. A request that has had [ShortFetches] is long. Long requests take turns fetch by fetch.
