@@ -182,7 +182,7 @@ type env struct {
 	MaxSessionReplays    setting `envconfig:"TIDEWIRE_MAX_SESSION_REPLAYS" default:"4" range:"1..10000" desc:"partitions or subjects that one session replays at once"`
 	MaxReplayBytes       setting `envconfig:"TIDEWIRE_MAX_REPLAY_BYTES_PER_SECOND" show:"64 MiB a core" range:"0..1TiB" desc:"bytes per second read from Kafka for replays, lists and backfills, all together; 0: no limit"`
 	MaxWaitingReplays    setting `envconfig:"TIDEWIRE_MAX_WAITING_REPLAYS" default:"65536" range:"1..10000000" desc:"partitions that are read from Kafka for clients or wait for that"`
-	MaxSince             setting `envconfig:"TIDEWIRE_MAX_SINCE" default:"0" range:"0..87600h" desc:"how far back since may reach, such as 24h, also before the cluster first read a topic; 0: as far as the cluster has read"`
+	MaxSince             setting `envconfig:"TIDEWIRE_MAX_SINCE" default:"0" range:"0..87600h" desc:"how far back since may reach, such as 24h; since, last and before then also get records up to that age from before the cluster first read a topic; 0: as far as the cluster has read"`
 	MaxPendingBytes      setting `envconfig:"TIDEWIRE_MAX_PENDING_BYTES" show:"10% of memory, at least 16 MiB and four of the largest frames" desc:"bytes that wait for slow clients, and of incomplete messages; the same again for publishes on their way to Kafka"`
 
 	Audit     setting `group:"Log and traces" envconfig:"TIDEWIRE_AUDIT" protects:"true" show:"off" desc:"audit log of who subscribed, read, published or was refused: file:/var/log/tidewire/audit.jsonl or topic:audit"`
