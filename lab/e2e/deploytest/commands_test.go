@@ -28,6 +28,7 @@ import (
 //	<!-- not run: needs Kubernetes -->           none, for this reason
 //
 // The blocks have no comments: at its prompt, zsh, the shell of macOS, passes # as an argument.
+// For blocks of settings and their results, see examples_test.go.
 
 type commandBlock struct {
 	page, mark, text string

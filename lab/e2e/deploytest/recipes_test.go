@@ -171,7 +171,8 @@ func checkedConfig(t *testing.T, broker, settings string) config.Config {
 	} {
 		t.Setenv("TIDEWIRE_"+name, value)
 	}
-	setting := regexp.MustCompile(`(TIDEWIRE_(?:\w+_TOPICS|\w+_[SP]UB|SUBJECTS|FIELDS|STATE|PRESENCE|KAFKA_FORMATS|SCHEMA_REGISTRY))=('[^']*'|\S*)`)
+	setting := regexp.MustCompile(`(TIDEWIRE_(?:\w+_TOPICS|\w+_[SP]UB|SUBJECTS|FIELDS|STATE|PRESENCE|KAFKA_FORMATS|SCHEMA_REGISTRY|` +
+		`AUTH_(?:JWT_USER_CLAIM|JWT_ISSUER|JWT_AUDIENCE|MAX_LIFETIME|WEBHOOK)))=('[^']*'|\S*)`)
 	for _, found := range setting.FindAllStringSubmatch(settings, -1) {
 		t.Setenv(found[1], strings.Trim(found[2], "'"))
 	}
@@ -221,6 +222,13 @@ func recipe(t *testing.T, heading string, block int) (settings string) {
 
 func startWithSettings(t *testing.T, settings string) recipeNode {
 	t.Helper()
+	return prepareNode(t, settings)(t)
+}
+
+// prepareNode checks the settings, and creates their topics. It changes the environment, so its calls must not overlap.
+// The functions that it returns may start their nodes side by side.
+func prepareNode(t *testing.T, settings string) (start func(*testing.T) recipeNode) {
+	t.Helper()
 	brokers := kafkatest.Fake(t).Brokers()
 	cfg := checkedConfig(t, brokers[0], settings)
 	cfg.Log = zerolog.Nop()
@@ -229,9 +237,12 @@ func startWithSettings(t *testing.T, settings string) recipeNode {
 			t.Fatal(err)
 		}
 	}
-	n := nodetest.Run(t, cfg)
-	n.WaitReady()
-	return recipeNode{t, n.Addr(), kafkatest.NewProducer(t, brokers)}
+	return func(t *testing.T) recipeNode {
+		t.Helper()
+		n := nodetest.Run(t, cfg)
+		n.WaitReady()
+		return recipeNode{t, n.Addr(), kafkatest.NewProducer(t, brokers)}
+	}
 }
 
 // write writes a row as a backend would. An empty value deletes it.
