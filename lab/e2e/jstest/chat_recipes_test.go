@@ -13,7 +13,7 @@ import (
 	"github.com/tidewire/tidewire/lab/e2e/nodetest"
 )
 
-// printed returns the settings and the JavaScript below a heading of the manual.
+// printed returns the settings and the JavaScript in a section of the manual, including its subsections.
 func printed(t *testing.T, page, heading string) (settings []string, source string) {
 	t.Helper()
 	text, err := os.ReadFile(root + page)
@@ -21,7 +21,7 @@ func printed(t *testing.T, page, heading string) (settings []string, source stri
 		t.Fatal(err)
 	}
 	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n##")
+	section, _, _ = strings.Cut(section, "\n## ")
 	for _, found := range regexp.MustCompile(`(TIDEWIRE_\w+=)(?:'([^']*)'|(\S+))`).FindAllStringSubmatch(section, -1) {
 		settings = append(settings, found[1]+found[2]+found[3])
 	}
