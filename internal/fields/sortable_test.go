@@ -117,7 +117,8 @@ func TestSortableTimesAgainstPackageTime(t *testing.T) {
 	}
 }
 
-// naiveCompare implements the order that docs/reference/subjects.md describes. ok is false if a value has no order, or is too long.
+// naiveCompare implements the order that docs/reference/subjects.md describes. ok is false if a value has no
+// order, or is too long.
 func naiveCompare(a, b string) (order int, ok bool) {
 	type parsed struct {
 		kind   int
