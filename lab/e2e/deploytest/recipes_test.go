@@ -20,7 +20,7 @@ import (
 	"github.com/tidewire/tidewire/server/config"
 )
 
-// These tests run the recipes of docs/authentication.md with a node that has the settings of the page.
+// These tests run the recipes of the pages on permissions with a node that has the printed settings.
 
 func TestRecipeForBans(t *testing.T) {
 	n := startRecipe(t, "Bans", 0)
@@ -171,7 +171,8 @@ func checkedConfig(t *testing.T, broker, settings string) config.Config {
 	} {
 		t.Setenv("TIDEWIRE_"+name, value)
 	}
-	setting := regexp.MustCompile(`(TIDEWIRE_(?:\w+_TOPICS|\w+_[SP]UB|SUBJECTS|FIELDS|STATE|PRESENCE|KAFKA_FORMATS|SCHEMA_REGISTRY))=('[^']*'|\S*)`)
+	setting := regexp.MustCompile(`(TIDEWIRE_(?:\w+_TOPICS|\w+_[SP]UB|SUBJECTS|FIELDS|STATE|PRESENCE|KAFKA_FORMATS|SCHEMA_REGISTRY|` +
+		`AUTH_(?:JWT_USER_CLAIM|JWT_ISSUER|JWT_AUDIENCE|MAX_LIFETIME|WEBHOOK)))=('[^']*'|\S*)`)
 	for _, found := range setting.FindAllStringSubmatch(settings, -1) {
 		t.Setenv(found[1], strings.Trim(found[2], "'"))
 	}
@@ -201,10 +202,17 @@ func startRecipe(t *testing.T, heading string, block int) recipeNode {
 	return startWithSettings(t, recipe(t, heading, block))
 }
 
+// recipePages are the pages in which recipe looks for a heading.
+var recipePages = []string{"docs/authentication.md", "docs/rules.md", "docs/chat.md", "docs/reference/permissions.md"}
+
 func recipe(t *testing.T, heading string, block int) (settings string) {
 	t.Helper()
-	_, section, _ := strings.Cut(exactText(t, root+"docs/authentication.md"), "\n### "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n##")
+	var all string
+	for _, page := range recipePages {
+		all += exactText(t, root+page)
+	}
+	_, section, _ := strings.Cut(all, "## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n#")
 	blocks := regexp.MustCompile("(?ms)^```ini\n(.*?)^```$").FindAllStringSubmatch(section, -1)
 	if block >= len(blocks) {
 		t.Fatalf("the page has %d blocks of settings under %q", len(blocks), heading)
@@ -214,6 +222,13 @@ func recipe(t *testing.T, heading string, block int) (settings string) {
 
 func startWithSettings(t *testing.T, settings string) recipeNode {
 	t.Helper()
+	return prepareNode(t, settings)(t)
+}
+
+// prepareNode checks the settings, and creates their topics. It changes the environment, so its calls must not overlap.
+// The functions that it returns may start their nodes side by side.
+func prepareNode(t *testing.T, settings string) (start func(*testing.T) recipeNode) {
+	t.Helper()
 	brokers := kafkatest.Fake(t).Brokers()
 	cfg := checkedConfig(t, brokers[0], settings)
 	cfg.Log = zerolog.Nop()
@@ -222,9 +237,12 @@ func startWithSettings(t *testing.T, settings string) recipeNode {
 			t.Fatal(err)
 		}
 	}
-	n := nodetest.Run(t, cfg)
-	n.WaitReady()
-	return recipeNode{t, n.Addr(), kafkatest.NewProducer(t, brokers)}
+	return func(t *testing.T) recipeNode {
+		t.Helper()
+		n := nodetest.Run(t, cfg)
+		n.WaitReady()
+		return recipeNode{t, n.Addr(), kafkatest.NewProducer(t, brokers)}
+	}
 }
 
 // write writes a row as a backend would. An empty value deletes it.

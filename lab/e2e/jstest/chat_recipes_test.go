@@ -13,7 +13,7 @@ import (
 	"github.com/tidewire/tidewire/lab/e2e/nodetest"
 )
 
-// printed returns the settings and the JavaScript below a heading of the manual.
+// printed returns the settings and the JavaScript in a section of the manual, including its subsections.
 func printed(t *testing.T, page, heading string) (settings []string, source string) {
 	t.Helper()
 	text, err := os.ReadFile(root + page)
@@ -21,7 +21,7 @@ func printed(t *testing.T, page, heading string) (settings []string, source stri
 		t.Fatal(err)
 	}
 	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n##")
+	section, _, _ = strings.Cut(section, "\n## ")
 	for _, found := range regexp.MustCompile(`(TIDEWIRE_\w+=)(?:'([^']*)'|(\S+))`).FindAllStringSubmatch(section, -1) {
 		settings = append(settings, found[1]+found[2]+found[3])
 	}
@@ -43,7 +43,7 @@ func tokensOf(users ...string) map[string]string {
 // The manual's room runs as it is printed. Eva writes offline with a wrong clock, and Ben forges a line and two edits.
 func TestRoomRecipe(t *testing.T) {
 	dir := install(t)
-	settings, source := printed(t, "docs/authentication.md", "Rooms in which members publish")
+	settings, source := printed(t, "docs/chat.md", "Rooms in which members publish")
 	brokers := kafkatest.Fake(t).Brokers()
 	createTopic(t, brokers, "members", "compact")
 	if err := kafkatest.Admin(brokers).CreateTopic(t.Context(), "chat", 6, 1, nil); err != nil {
