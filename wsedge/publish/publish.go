@@ -75,9 +75,12 @@ const (
 // Count counts the outcome of a publish that did not reach Publish.
 func (d *Publisher) Count(outcome string) {
 	d.Outcomes.WithLabelValues(outcome).Inc()
-	if outcome == ok || outcome == duplicate {
+	switch outcome {
+	case ok, duplicate:
 		d.Acked.Add(1)
-	} else {
+	case protocol.CodeSkipped:
+		// A skipped publish has not failed, because the client sends it again after the earlier ones.
+	default:
 		d.NotAcked.Add(1)
 	}
 }

@@ -125,3 +125,12 @@ func TestFollowersBlockNoReader(t *testing.T) {
 		}
 	})
 }
+
+// The client sends a skipped publish again by itself, so one refusal must not look like sixteen failures.
+func TestSkippedFollowerIsNoFailure(t *testing.T) {
+	d := newPublisher()
+	oe := d.NewQueue(nil, nil).CheckFollows(&rights.Request{Op: protocol.Op{Text: "/t/k", Follows: 1}})
+	if oe == nil || oe.Code != protocol.CodeSkipped || d.NotAcked.Load() != 0 || d.Acked.Load() != 0 {
+		t.Errorf("the answer is %v, with %d failures and %d successes", oe, d.NotAcked.Load(), d.Acked.Load())
+	}
+}
