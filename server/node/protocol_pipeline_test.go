@@ -107,3 +107,23 @@ func TestRateLimitedFollowersEndNoSession(t *testing.T) {
 		}
 	})
 }
+
+// A client that ignores the rate limit must not keep its session by adding `follows` to each publish.
+func TestEndlessRateLimitedFollowersEndTheSession(t *testing.T) {
+	t.Parallel()
+	simnet.Bubble(t, func(t *testing.T) {
+		c, topic := protocolNode(t, 1, func(cfg *config.Config) { cfg.Limits.SessionPublishes, cfg.Limits.BadRequests = 2, 5 })
+		k := dial(t, c.addr(0))
+		ops := make([]string, 100)
+		for i := range ops {
+			ops[i] = fmt.Sprintf(`{"op":"pub","id":%d,"subject":"/%s/k","text":"a","follows":999}`, i+1, topic)
+		}
+		k.raw(strings.Join(ops, "\n"))
+		for range ops {
+			if k.next().Op == "bye" {
+				return
+			}
+		}
+		t.Error("the session has survived 100 publishes at a limit of 2")
+	})
+}

@@ -32,6 +32,8 @@ type Queue struct {
 	closed    bool
 	pace      limiter.Rate
 	written   lastWritten
+	// excuses is how many more rate-limited followers are no bad requests, see ExcuseFollower.
+	excuses int
 }
 
 const (
@@ -40,6 +42,10 @@ const (
 	// Publishes that follow another have a limit of their own, beyond which they are skipped. If they blocked the
 	// session's reader, a few busy subjects and a slow Kafka would delay all its other ops.
 	maxFollowers = 256
+	// A client sends at most 16 publishes of a subject after one that was accepted, until it hears of a rate limit.
+	excusesPerPublish = 16
+	// The largest window of a client, 256 KiB, holds fewer publishes than this.
+	maxExcuses = 8192
 )
 
 // NewQueue makes a session's Queue. publish is called for each publish when its turn has come, and
@@ -59,6 +65,18 @@ func (q *Queue) CheckRate() *protocol.Error {
 		q.publisher.Limits.Reached(limits.SessionPublishes)
 	}
 	return q.publisher.rateError("publishes from this session", wait)
+}
+
+// ExcuseFollower reports whether a client may have sent a rate-limited follower before it could know of the limit.
+// Only accepted publishes earn such excuses, so that `follows` does not exempt a flood from the limit on bad requests.
+func (q *Queue) ExcuseFollower() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.excuses == 0 {
+		return false
+	}
+	q.excuses--
+	return true
 }
 
 // Add queues a publish. It blocks while the session has too many under way. After Close it drops
@@ -85,6 +103,7 @@ func (q *Queue) Add(op rights.Request) *protocol.Error {
 		return nil
 	}
 	q.count++
+	q.excuses = min(q.excuses+excusesPerPublish, maxExcuses)
 	if isFollower {
 		q.followers++
 	}
