@@ -40,6 +40,7 @@ struct Parsers: RandomNumberGenerator {
         try await Promises.aBegunMoveKeepsItsVerdict()
         try await Promises.anotherUsersPublishIsRemoved()
         try await Promises.noPublishFailsInSilence()
+        try await Promises.aLoopThatPublishesEachErrorHearsNoneOfItsOwn()
         try await Promises.theOldestRefusalIsEvicted()
         try await Stores.aFullOutboxCanBeEmptied()
         try Stores.searchesDoNotEvictADailyList()

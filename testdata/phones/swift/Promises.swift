@@ -228,6 +228,22 @@ enum Promises {
         }
     }
 
+    static func aLoopThatPublishesEachErrorHearsNoneOfItsOwn() async throws {
+        let client = try paused()
+        for _ in 0..<1000 { client.enqueue("/t/1", value: .text("waiting")) }
+        client.enqueue("/t/1", value: .text("lost"), options: PublishOptions(mid: "first"))
+        var mids: [String?] = []
+        for await error in client.errors {
+            mids.append(error.mid)
+            if mids.count == 2 { break }
+            _ = await client.enqueue("/t/log", value: .text(error.message)).result
+            // The losses of other tasks are still reported meanwhile.
+            Task { _ = try? await client.publish("/t/1", value: .text("lost"), options: PublishOptions(mid: "second")) }
+        }
+        precondition(mids == ["first", "second"], "it reports \(mids)")
+        await client.close()
+    }
+
     /// Released apps never dismiss.
     static func theOldestRefusalIsEvicted() async throws {
         let (errors, out) = AsyncStream.makeStream(of: TidewireError.self)

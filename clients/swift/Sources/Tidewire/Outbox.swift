@@ -193,7 +193,7 @@ final class Outbox: Rider {
     func fail(_ entry: OutboxEntry, _ reason: TidewireError) {
         let error = entry.error(reason.code, reason.message)
         entry.done(.failure(error))
-        if error.code != .aborted { userStore.report(error) }
+        if error.code != .aborted && !entry.isFromErrorLoop { userStore.report(error) }
     }
 
     /// Stores the entries that were held back for the user whom a node has named, and fails the others.

@@ -76,6 +76,8 @@ final class OutboxEntry {
     var tried: Tried?
     /// The latest attempt has this id on its connection.
     var opID = 0
+    /// A loop over the client's errors has made the publish in answer to a failed one, so its loss is not reported.
+    var isFromErrorLoop = false
 
     /// The reply to the request will have this subject.
     var reply: Subject?

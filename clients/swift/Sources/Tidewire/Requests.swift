@@ -66,6 +66,7 @@ extension Tidewire {
         let caller = UUID()
         let mid = options.mid ?? randomID()
         let expires = options.expires.map { Date().milliseconds + Self.milliseconds($0) }
+        let isFromErrorLoop = errorLoops.isCallerHandlingFailure
         post { [self] parts in
             do {
                 let op = try PublishOptions(headers: options.headers, mid: mid).op(subject, value)
@@ -73,6 +74,7 @@ extension Tidewire {
                 entry.reply = Subject(replyStem + "/" + Self.escape(key: Data(mid.utf8)))
                 entry.replyMilliseconds = Self.milliseconds(options.replyWithin)
                 entry.earlierMid = options.after
+                entry.isFromErrorLoop = isFromErrorLoop
                 entry.caller = (caller, { out.yield($0) })
                 entry.done = { out.finish(throwing: $0.failure) }
                 parts.publish(entry)

@@ -10,6 +10,7 @@ public final class Tidewire: Sendable {
     private let reports = Listeners<TidewireError> { $0.mid != nil || $0.code == .storage || $0.code == .otherUser }
     private let lazyParts: LazyParts
     private let clock: NodeClock
+    let errorLoops = ErrorLoops()
     let replyStem: String?
 
     /// Makes a client, which connects when there is something to do.
@@ -57,12 +58,15 @@ public final class Tidewire: Sendable {
     }
 
     /// What the client copes with by itself, and each publish that fails, with its message id, subject and value. That
-    /// includes one of an earlier process, and one that the outbox does not take. So a loop must not answer each error
-    /// with a publish, which a full outbox would report again.
+    /// includes one of an earlier process, and one that the outbox does not take. If the loop's own task answers such
+    /// an error with a publish that the outbox does not take, only that call fails. Do not answer from another task,
+    /// because a full outbox would report that publish again.
     ///
     /// Failed publishes, `other_user` and failures of the store that nobody has heard wait for the next loop.
     public var errors: AsyncStream<TidewireError> {
-        AsyncStream(bufferingPolicy: .bufferingNewest(1000)) { out in Engine.post { [reports] in reports.add(out) } }
+        let (errors, out) = AsyncStream.makeStream(of: TidewireError.self, bufferingPolicy: .bufferingNewest(1000))
+        Engine.post { [reports] in reports.add(out) }
+        return errorLoops.watch(errors)
     }
 
     /// The current time by the node's clock, or nil before the first connection. Compare a ``Message/timestamp`` with
@@ -153,9 +157,11 @@ public final class Tidewire: Sendable {
     ) -> @Sendable () async throws -> Acked {
         let (answers, out) = AsyncThrowingStream.makeStream(of: Acked.self)
         let expires = options.expires.map { Date().milliseconds + Self.milliseconds($0) }
+        let isFromErrorLoop = errorLoops.isCallerHandlingFailure
         post { [self] parts in
             do {
                 let entry = try OutboxEntry(JSON(text: JSON.object(options.op(subject, value))), expires: expires)
+                entry.isFromErrorLoop = isFromErrorLoop
                 entry.done = { out.yield(with: $0) }
                 parts.publish(entry)
             } catch {

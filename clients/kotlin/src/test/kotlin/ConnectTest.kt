@@ -27,6 +27,7 @@ fun main() {
     refusedListsShareTokens { "/secret/*" to "n=$it" } // Lists that overlap get a connection each.
     lateTokenServesUnlessOvertaken()
     hangingCallFailsAfterAMinute()
+    collectorThatPublishesIsCalledOnce()
     callerDoesNotBuildOkHttp()
     defaultSocketsHaveNoDelay()
     connectsWhileTheAppsDispatchersAreBlocked()
@@ -98,6 +99,23 @@ private fun hangingCallFailsAfterAMinute() {
     check(calls == 1) { "the function was called $calls times" }
     world.advance(3000)
     check(client.errors.replayCache.single().code == "connection" && world.kafka.size == 1) { "${world.log}" }
+}
+
+/** The outbox takes no publish of a closed client, as it takes none while it is full. */
+private fun collectorThatPublishesIsCalledOnce() {
+    val world = Simulation(1)
+    val client = Tidewire(world, listOf("ws://n1/ws"), { "t" }, null, false, 20.seconds, null, null)
+    val heard = ArrayList<String?>()
+    world.scope.launch {
+        client.close().join()
+        launch { for (mid in listOf("a", "b")) runCatching { client.publish("/k/1", text = "x", mid = mid) } }
+        client.errors.collect {
+            heard.add(it.mid)
+            if (heard.size < 100) runCatching { client.publish("/k/log", text = "x") }
+        }
+    }
+    world.advance(10_000)
+    check(heard == listOf("a", "b")) { "the collector has heard of $heard" }
 }
 
 /** A plain heartbeat that is handled before the timer must not cancel a deadline that has passed. */

@@ -92,11 +92,13 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     fun add(
         op: Op,
         expiresAt: Long?,
+        isFromCollector: Boolean,
         reply: String? = null,
         replyMs: Long? = null,
         after: String? = null,
     ): OutboxEntry {
         val entry = OutboxEntry(op, expiresAt, settings.login.present, reply, replyMs, after)
+        entry.isFromCollector = isFromCollector
         // Requests that nobody listens for are dropped, so that they cannot fill the outbox.
         for (request in visible.filter(replies::isAbandoned)) {
             discard(request)
@@ -121,7 +123,7 @@ internal class Outbox(private val links: Links, private val userStore: UserStore
     private fun lose(entry: OutboxEntry, code: String, message: String, cause: Throwable? = null): TidewireException =
         entry.error(code, message, cause).also {
             entry.done.completeExceptionally(it)
-            settings.report(it)
+            if (!entry.isFromCollector) settings.report(it)
         }
 
     private fun failHeldBack(code: String, message: String, which: (OutboxEntry) -> Boolean): Boolean {

@@ -53,6 +53,7 @@ internal class OutboxEntry(
     val size = pending.op.toString().utf8Size()
     val done = CompletableDeferred<Any>() // It completes with an Acked, or with the reply to a request.
     var hasCaller = false
+    var isFromCollector = false // A collector of the client's errors has made the publish, so its loss is not reported.
     var isDelivering = false // The reply is on its way to the app.
     var isDelivered = false // The app is certain to receive the reply.
     var isAnswered = false // The reply has been seen. The request may still wait for a listener.

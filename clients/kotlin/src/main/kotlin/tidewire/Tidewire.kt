@@ -14,7 +14,6 @@ import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableSharedFlow
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.SharedFlow
-import kotlinx.coroutines.flow.asSharedFlow
 import kotlinx.coroutines.flow.emitAll
 import kotlinx.coroutines.flow.flow
 import kotlinx.coroutines.launch
@@ -78,6 +77,7 @@ public class Tidewire internal constructor(
     private val confined = platform.confined
     private val scope = CoroutineScope(confined + SupervisorJob())
     private val reports = MutableSharedFlow<TidewireException>(64, 2000, BufferOverflow.DROP_OLDEST)
+    private val errorFlow = ErrorFlow(reports)
     private val login: Login = Login(token, scope, platform, ::learned) { userStore.leaveIfKeyless() }
     private val warnings = Warnings { warning -> scope.launch { onWarning(warning) } }
     private val settings =
@@ -111,11 +111,12 @@ public class Tidewire internal constructor(
     /**
      * What the client copes with by itself, and each publish that fails, with its content. That includes one of an
      * earlier process, and one that a full outbox does not take, but none that you withdraw or that stays in the store.
-     * So a collector that publishes errors must skip the failures of its own publishes.
+     * If the outbox does not take a publish that a collector makes itself, only that call fails. A collector that
+     * publishes errors in another coroutine must skip the failures of its own publishes.
      *
      * A new collector gets the last 64 first, and a slow one misses what is more than 2,000 behind.
      */
-    public val errors: SharedFlow<TidewireException> = reports.asSharedFlow()
+    public val errors: SharedFlow<TidewireException> = errorFlow
 
     /**
      * The current time by the node's clock, in unix milliseconds like [Message.timestamp]. It is null until the first
@@ -272,9 +273,11 @@ public class Tidewire internal constructor(
         ack: Ack = Ack.Kafka,
         expires: Duration? = null,
     ): Acked {
+        val isFromCollector = errorFlow.isCallerCollecting()
         val entry = withContext(confined + NonCancellable) {
             val op = pubOp(subject, valueOf(data, text, bytes), headers, mid ?: randomId())
-            outbox.add(op.with("ack" to "replicated".takeIf { ack == Ack.Replicated }), deadline(expires))
+                .with("ack" to "replicated".takeIf { ack == Ack.Replicated })
+            outbox.add(op, deadline(expires), isFromCollector)
         }
         return entry.done.await() as Acked
     }
@@ -301,13 +304,14 @@ public class Tidewire internal constructor(
     ): Message {
         checkNotNull(replyStem) { "a request needs the client's replies, such as subjectOf(\"replies\", user)" }
         val replyMs = minOf(replyWithin, 10_000.days).inWholeMilliseconds
+        val isFromCollector = errorFlow.isCallerCollecting()
         var added: OutboxEntry? = null
         try {
             withContext(confined + NonCancellable) {
                 val id = mid ?: randomId()
                 val op = pubOp(subject, valueOf(data, text, bytes), headers, id)
                 val reply = replyStem + subjectOf("t", id).removePrefix("/t")
-                added = outbox.add(op, deadline(expires), reply, replyMs, after)
+                added = outbox.add(op, deadline(expires), isFromCollector, reply, replyMs, after)
             }
             val entry = checkNotNull(added)
             return (entry.done.await() as Message).also { scope.launch { outbox.finish(entry) } }
