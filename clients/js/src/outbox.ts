@@ -578,7 +578,7 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
     this._ticker = unref(setTimeout(() => {
       this._ticker = undefined;
       for (const p of this._unsent) if (isExpired(p) && !isIn(p, 'sent')) this._expire(p);
-      for (const p of [...this._all]) if (this._isAbandoned(p)) this._finish(p);
+      for (const p of [...this._all]) if (this._isAbandoned(p)) this._dropAbandoned(p);
       this._watchReplies();
       this._ticks++;
       // A store that never works, as in some private windows, is not retried every second while no publish waits.
@@ -589,6 +589,12 @@ export class Outbox implements EntrySender, ReplyHandler<Publish> {
 
   private _isAbandoned(p: Publish): boolean {
     return Date.now() - ABANDONED_MS > (p._entry.until ?? Infinity) && !p._resolve && !this._events._listens();
+  }
+
+  /** Deletes a request that nobody listens for. One that was never acknowledged has failed, so it is reported. */
+  private _dropAbandoned(p: Publish): void {
+    this._finish(p);
+    if (p._entry.replyMs === 0) this._events._failed(errorFor(p._entry, 'uncertain', 'nobody has listened for the end of the request'));
   }
 
   private _pipelineOf(c: Connection): Pipeline {

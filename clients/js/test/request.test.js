@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { Tidewire } from 'tidewire';
 import { useLocks } from './support/locks.js';
 import { eventually, once } from './support/stand.js';
-import { jwt, keysOf, memoryStore, table, written } from './support/table.js';
+import { errorsOf, jwt, keysOf, memoryStore, table, written } from './support/table.js';
 
 const DAY_MS = 86_400_000;
 const outcome = (promise) => promise.then((reply) => reply.value, (error) => error.code);
@@ -88,6 +88,25 @@ test('an app that never listens does not fill its outbox', async (t) => {
   t.mock.method(Date, 'now', () => now() + 9 * DAY_MS);
   open();
   await eventually('deleted', () => !entries(store));
+});
+
+test('an abandoned request that was never acknowledged is reported when it is deleted', async (t) => {
+  const { node, store, open, ask, left } = await desk(t);
+  await left('acked');
+  node.refuse = ({ op }) => {
+    node.holds ||= op === 'pub'; // The check for the reply must not end before the client is closed.
+    return op === 'pub' && { code: 'uncertain' };
+  };
+  const first = open();
+  const asked = ask(first, 'lost');
+  await eventually('stored', () => keysOf(store, 'wait').length === 2);
+  await first.close();
+  await asked;
+  const { now } = Date;
+  t.mock.method(Date, 'now', () => now() + 9 * DAY_MS);
+  const errors = errorsOf(open());
+  await eventually('deleted', () => !entries(store));
+  assert.deepEqual(errors.map(({ code, mid, value }) => [code, mid, value]), [['uncertain', 'lost', { mid: 'lost' }]]);
 });
 
 test('a signal ends the waiting; a request that is sent cannot be withdrawn, does not expire and holds up no pause', async (t) => {

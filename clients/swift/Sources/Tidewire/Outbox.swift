@@ -176,6 +176,8 @@ final class Outbox: Rider {
         let longAgo = Date().milliseconds - Self.abandonAfter
         for old in entries where old.stage == .awaitingReply && !hasReceiver(old) && old.isLate(at: longAgo) {
             finish(old)
+            guard old.replyMilliseconds == 0 else { continue }
+            fail(old, TidewireError(.uncertain, "nobody has listened for the end of the request"))
         }
         guard entry.size <= OutboxEntry.maxBytes else {
             return fail(entry, TidewireError(.tooLarge, "a publish may have at most \(OutboxEntry.maxBytes) bytes"))
