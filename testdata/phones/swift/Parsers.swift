@@ -69,6 +69,7 @@ struct Parsers: RandomNumberGenerator {
             (#""data":[1.0, "\n"]"#, Array(#"[1.0, "\n"]"#.utf8)), (#""data":null"#, Array("null".utf8)),
             ("\"text\":\"\u{feff}\\u0000\\n\"", [0xef, 0xbb, 0xbf, 0, 10]), (#""text":"""#, []),
             (#""b64":"AP8=""#, [0, 255]), (#""null":true"#, nil),
+            ("\"data\":\t[1]\r\n", Array("\t[1]\r\n".utf8)),
         ]
         for (field, bytes) in cases {
             let message = try Message(frame: #"{"subject":"/t/1","pos":[0,1,1],"ts":1,\#(field)}"#)

@@ -30,9 +30,9 @@ String? rawField(String object, String name) {
       case '}' || ']' when !quoted && depth > 1:
         depth--;
       case ':' || ',' || '}' when !quoted && depth == 1:
-        final part = object.substring(from, i).trim();
+        final part = object.substring(from, i);
         if (isWanted) return part;
-        isWanted = object[i] == ':' && part == '"$name"';
+        isWanted = object[i] == ':' && part.trim() == '"$name"';
         from = i + 1;
     }
   }

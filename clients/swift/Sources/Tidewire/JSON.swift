@@ -6,9 +6,12 @@ import Foundation
 /// record's value stays as it came, until the app decodes it.
 struct JSON: Sendable {
     let bytes: ArraySlice<UInt8>
+    /// These bytes include the white space around the value, which is part of a record.
+    let padded: ArraySlice<UInt8>
 
-    init(_ bytes: ArraySlice<UInt8>) {
-        var bytes = bytes.drop { $0 <= 0x20 }
+    init(_ padded: ArraySlice<UInt8>) {
+        self.padded = padded
+        var bytes = padded.drop { $0 <= 0x20 }
         while let last = bytes.last, last <= 0x20 { bytes.removeLast() }
         self.bytes = bytes
     }

@@ -37,7 +37,8 @@ public struct Message: Identifiable, Equatable, Sendable {
     /// because some of its values happen to be valid UTF-8 or JSON, and so are not ``Value/bytes(_:)``.
     public var bytes: Data? {
         switch value {
-        case .json(let data), .bytes(let data): data
+        case .json: op["data"].map { Data($0.padded) }
+        case .bytes(let data): data
         case .text(let text): Data(text.utf8)
         case .null: nil
         }

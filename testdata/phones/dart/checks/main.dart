@@ -275,6 +275,7 @@ void messagesGiveTheirBytes() {
   expect(bytesOf('"b64":"AP8="'), [0, 255], 'the bytes of b64');
   expect(bytesOf(r'"text":"\bé"'), [8, 0xc3, 0xa9], 'the bytes of a text');
   expect(bytesOf('"null":true'), null, 'the bytes of a tombstone');
+  expect(bytesOf('"data":\t[1]\r\n'), utf8.encode('\t[1]\r\n'), 'the bytes of JSON in white space');
   for (final json in ['null', '1e5', '"data"', r'{"a": [12345678901234567890123, "\u0041\"},"]}']) {
     expect(bytesOf('"data":$json'), utf8.encode(json), 'the bytes of $json');
   }

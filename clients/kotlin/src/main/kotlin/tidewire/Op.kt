@@ -64,9 +64,9 @@ internal fun rawField(text: String, name: String): String? {
             c in "{[" -> if (depth++ == 0) from = i + 1
             c in "}]" && depth > 1 -> depth--
             c in ":,}" && depth == 1 -> {
-                val part = text.substring(from, i).trim()
+                val part = text.substring(from, i)
                 if (isWanted) return part
-                isWanted = c == ':' && part == "\"$name\""
+                isWanted = c == ':' && part.trim() == "\"$name\""
                 from = i + 1
             }
         }
