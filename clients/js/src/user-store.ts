@@ -276,6 +276,7 @@ export class UserStore {
     await this._earlierLogout;
     this._checkAccess();
     this._tabs._join();
+    if (this._storeKey && !this._isOwnerRead) await this._dropUnprovenOwner();
     await this._move?._run();
     const found = await this._items._list('session/'); // Tabs that start at the same time may each create a session.
     const session = found[0] ?? `session/${newID()}`;
@@ -291,6 +292,22 @@ export class UserStore {
     this._isOwnerRead = true;
     this._events._ownerRead();
     return session;
+  }
+
+  /**
+   * Deletes the owner of an otherwise empty part, unless the key or a node has confirmed that owner. The app may have
+   * had the previous user's token for one start, which would lock the key's user out for good.
+   */
+  private async _dropUnprovenOwner(): Promise<void> {
+    const keys = await this._items._list();
+    if (!keys.every((key) => key.startsWith('session/'))) return;
+    for (const key of keys.filter((one) => one.endsWith('/owner'))) {
+      await this._readOwner(key);
+      const { user, sub } = this._owner;
+      if (user || sub === this._storeKey) return;
+      this._owner = {};
+      await this._items._delete(key);
+    }
   }
 
   /**

@@ -180,6 +180,8 @@ test("Anna's key moves nothing while the token is Ben's, nor into a part that he
   for (const token of [jwt('ben'), failing]) {
     const k = open({ storeKey: 'anna', token });
     await opened(k);
+    // Ben owns the part only if it has something of his.
+    if (token !== failing) k.publish('/t/ben', 1).catch(() => {});
     await k.close();
     assert.deepEqual(keyless(store.items), itemsOf(OWNED));
   }

@@ -191,13 +191,21 @@ final class UserStore implements Store {
     } on FormatException {
       await _part!.delete(metaName); // The key still says whose store this is.
     }
-    if (_claimed case final claimed? when claimed != nobody) {
+    if (_claimed case final claimed? when claimed != nobody && !await _isReplaceable(claimed)) {
       await _login.firstLook();
       owner = claimed;
       _login.inheritClaim(owner);
     }
     _isRead = true;
     checkOwner(isOther: false, isFinal: true);
+  }
+
+  /// Returns whether the part is empty apart from an owner whom neither the key nor a node has confirmed. The app may
+  /// have had the previous user's token for one start, which must not lock the key's user out for good.
+  Future<bool> _isReplaceable(Identity stored) async {
+    if (stored.user != null || stored.sub == _part!.key) return false;
+    final all = await _part.names().catchError((Object _) => _part.names());
+    return all.every((name) => name == metaName);
   }
 
   /// Compares the current user with the owner, and hides, locks or unlocks the store. [isOther] says that the user

@@ -137,8 +137,8 @@ final class Account {
     }
 
     private func readOwner() {
-        userStore.run {
-            try $0.readMeta()
+        userStore.run { [key = userStore.move?.part.key] in
+            try $0.openMeta(key: key)
         } then: { [self] result in
             guard !isClosed, userStore.exists else { return }
             switch result {

@@ -47,6 +47,19 @@ final class OutboxStore: @unchecked Sendable {
         return .owned(stored)
     }
 
+    /// Works like ``readMeta()``, but deletes the owner of an otherwise empty part, unless the key or a node has
+    /// confirmed that owner. The app may have had the previous user's token for one start, which must not lock the
+    /// key's user out for good.
+    func openMeta(key: String?) throws -> Meta {
+        let meta = try readMeta()
+        guard let key, case .owned(let stored) = meta, !stored.isBlank else { return meta }
+        guard stored.user == nil, stored.sub != Array(key.utf8) else { return meta }
+        guard try retryOnce(store.names) == [Self.metaName] else { return meta }
+        owner = Identity()
+        try retryOnce { try store.delete(Self.metaName) }
+        return .missing
+    }
+
     func claim(for identity: Identity) throws {
         owner = identity
         try ensureMeta()

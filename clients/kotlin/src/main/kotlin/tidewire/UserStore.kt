@@ -160,11 +160,18 @@ internal class UserStore(
         val meta = blocking { retryOnce { store.read(META) } }?.let(::parseMeta)
         check((meta?.number("format") ?: 0) <= FORMAT) { "the store has a newer format: update the app" }
         storedOwner = meta?.let(::Identity)
-        owner = storedOwner?.takeUnless { it.isBlank } ?: owner
+        owner = storedOwner?.takeUnless { it.isBlank || isReplaceable(it, store) } ?: owner
         settings.login.inheritClaim(owner)
         isRead = true
         checkOwner(isOtherUser = false, isFinal = true)
     }
+
+    /**
+     * Returns whether the part is empty apart from an owner whom neither the key nor a node has confirmed. The app may
+     * have had the previous user's token for one start, which must not lock the key's user out for good.
+     */
+    private suspend fun isReplaceable(stored: Identity, store: Store): Boolean =
+        stored.user == null && stored.sub != part?.key && blocking { retryOnce { store.names() } }.all { it == META }
 
     private suspend fun claim(listCache: ListCache) {
         if (blocking { retryOnce { listCache.store.read(META) } } == null) {
