@@ -1,6 +1,6 @@
 import AsyncStorage from '@react-native-async-storage/async-storage';
 import { useEffect } from 'react';
-import { Button, FlatList, Text, View } from 'react-native';
+import { Alert, Button, FlatList, Text, View } from 'react-native';
 import { Tidewire, subject } from 'tidewire';
 import { useList, usePending, useRefused } from 'tidewire/react';
 import { followApp } from './lifecycle';
@@ -12,6 +12,8 @@ interface Order {
 
 // Make one client for each login.
 const client = new Tidewire({ nodes: [node], token: fetchToken, store: AsyncStorage, storeKey: user });
+// An order that the outbox or the store does not take is not in `refused`, so the user must hear of it here.
+client.on('error', ({ mid, message }) => (mid ? Alert.alert('An order may be lost', message) : console.warn(message)));
 
 export function App() {
   // Keep this above your navigation, so that leaving a screen does not pause the client.
@@ -24,7 +26,7 @@ function Orders() {
   const waiting = usePending(client).filter((publish) => publish.isStored);
   const refused = useRefused<Order>(client);
   const order = () => {
-    // The publish waits in the store while there is no network. If it fails, `refused` has it.
+    // The publish waits in the store while there is no network. If it fails, `refused` or `error` has it.
     client.publish(subject('orders', `${user}/${Date.now()}`), { item: 'green tea 🍵' }).catch(() => {});
   };
   return (
