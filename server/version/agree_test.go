@@ -15,7 +15,7 @@ func TestVersionsAgree(t *testing.T) {
 		packed = `tidewire-(\S*)\.tgz`
 	)
 	for file, pattern := range map[string]string{
-		"README.md": packed,
+		"README.md": `(?:tidewire-|Status:\*\* version )(\S*)(?:\.tgz|, built)`,
 		"testdata/phones/kotlin/newcomer/pom.xml": maven,
 		"CHANGELOG.md":                                  `(?s)\A.*?\n## (\d\S*)`, // the first heading with a number
 		"clients/dart/pubspec.yaml":                     `(?m)^version: (.*)`,
