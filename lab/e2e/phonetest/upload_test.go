@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	tidewire "github.com/tidewire/tidewire/clients/go"
 	"github.com/tidewire/tidewire/internal/testutil/tcpproxy"
 	"github.com/tidewire/tidewire/kafkaio/kafkatest"
 	"github.com/tidewire/tidewire/lab/e2e/nodetest"
@@ -31,48 +32,85 @@ func TestUpload(t *testing.T) {
 	}
 	node := nodetest.Start(t, 1, brokers, "tracks")[0]
 	link := tcpproxy.Start(t, tcpproxy.Config{To: node.Client, ToServer: delayOneWay, ToClient: delayOneWay})
+	address := "ws://" + link.Addr() + "/ws"
+	inGo := &track{key: "go", publish: publishWithGo(t, address)}
+	inGo.measure(t, brokers, "go")
 	for _, l := range all {
 		a := startApp(t, l)
 		for _, kind := range []string{"without", "with"} {
-			options := object{"nodes": []string{"ws://" + link.Addr() + "/ws"}, "backoff_ms": 200}
+			options := object{"nodes": []string{address}, "backoff_ms": 200}
 			if kind == "with" {
 				options["store"], options["store_bytes"] = t.TempDir(), storeBytes
 			}
 			a.do("client", "", "", options)
-			track := &track{app: a, key: fmt.Sprint(l, "-", kind)}
-			track.upload(1) // The first publish also waits for the connection.
-			var lone []time.Duration
-			for range loneCount {
-				lone = append(lone, track.upload(1))
-			}
-			slices.Sort(lone)
-			median, took := lone[loneCount/2], track.upload(uploadCount)
+			track := &track{key: fmt.Sprint(l, "-", kind), publish: a.publishPoint}
+			track.measure(t, brokers, fmt.Sprint(l, " ", kind, " a store"))
 			a.do("close", "", "", nil)
-			t.Logf("FIGURE %s %s a store at 80 ms: %d publishes to one key take %.2f s, %.3f of as many lone ones of %d ms",
-				l, kind, uploadCount, took.Seconds(), took.Seconds()/(uploadCount*median.Seconds()), median.Milliseconds())
-			track.check(t, brokers)
 		}
 	}
 }
 
-// A track is a key to which an app publishes numbered points.
+// A track is a key to which a client publishes numbered points.
 type track struct {
-	app    *app
-	key    string
-	points []string
+	key     string
+	points  []string
+	publish pointPublisher
+}
+
+// A pointPublisher begins a publish. Its result waits for the acknowledgement, and returns when that came.
+type pointPublisher func(subject, point string) (await func() time.Time)
+
+func (a *app) publishPoint(subject, point string) func() time.Time {
+	a.tell("pub", point, subject, object{"text": point})
+	return func() time.Time { return a.await(point, "acked").readAt }
+}
+
+func publishWithGo(t *testing.T, address string) pointPublisher {
+	client, err := tidewire.New(tidewire.Config{Nodes: []string{address}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	return func(subject, point string) func() time.Time {
+		pending, err := client.PublishAsync(subject, tidewire.Message{Value: tidewire.Text(point)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return func() time.Time {
+			if _, err := pending.Wait(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			return time.Now()
+		}
+	}
+}
+
+// measure times lone publishes and an upload, and checks what Kafka has.
+func (tr *track) measure(t *testing.T, brokers []string, client string) {
+	tr.upload(1) // The first publish also waits for the connection.
+	var lone []time.Duration
+	for range loneCount {
+		lone = append(lone, tr.upload(1))
+	}
+	slices.Sort(lone)
+	median, took := lone[loneCount/2], tr.upload(uploadCount)
+	t.Logf("FIGURE %s at 80 ms: %d publishes to one key take %.2f s, %.3f of as many lone ones of %d ms",
+		client, uploadCount, took.Seconds(), took.Seconds()/(uploadCount*median.Seconds()), median.Milliseconds())
+	tr.check(t, brokers)
 }
 
 // upload publishes points without waiting for answers, and returns the time until the last one was acknowledged.
 func (tr *track) upload(count int) time.Duration {
 	begun := time.Now()
+	var answers []func() time.Time
 	for range count {
 		point := fmt.Sprint(tr.key, "-", len(tr.points))
 		tr.points = append(tr.points, point)
-		tr.app.tell("pub", point, "/tracks/"+tr.key, object{"text": point})
+		answers = append(answers, tr.publish("/tracks/"+tr.key, point))
 	}
 	var took time.Duration
-	for _, point := range slices.Backward(tr.points[len(tr.points)-count:]) {
-		took = max(took, tr.app.await(point, "acked").readAt.Sub(begun))
+	for _, await := range slices.Backward(answers) {
+		took = max(took, await().Sub(begun))
 	}
 	return took
 }
