@@ -206,6 +206,8 @@ func (s *scenario) do(line string) error {
 
 func (s *scenario) connect(o object) {
 	s.close()
+	// An error of the previous client must not satisfy a later line, which would then no longer wait.
+	s.taken["client"] = len(s.app.said("client"))
 	names := slices.Sorted(maps.Keys(s.nodes))
 	if chosen, ok := o["nodes"].([]any); ok {
 		names = nil
