@@ -42,8 +42,13 @@ func (r readAccess) question() (string, string)           { return auth.ActionSu
 func (r readAccess) grant() *rights.Grant                 { return &r.sub.Grant }
 func (r readAccess) dependencies() *removals.Dependencies { return &r.sub.Witness }
 func (r readAccess) ended(*session) bool                  { return r.sub.Ended() }
-func (r readAccess) deny(s *session)                      { s.Forbid(r.sub) }
 func (r readAccess) suspend(s *session)                   { s.Suspend(r.sub) }
+
+func (r readAccess) deny(s *session) {
+	why := &protocol.Error{Code: protocol.CodeForbidden, Message: "the permission has ended"}
+	s.noteRefusal(r.sub.Subject.String(), why)
+	s.Forbid(r.sub)
+}
 
 // accesses returns all that the session keeps by a permission. The loop may end any of them. The lock is held.
 func (s *session) accesses() iter.Seq[access] {

@@ -9,7 +9,6 @@ import (
 	"github.com/tidewire/tidewire/internal/refusals"
 	"github.com/tidewire/tidewire/wsedge/auth"
 	"github.com/tidewire/tidewire/wsedge/limits"
-	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
@@ -21,7 +20,7 @@ const maxInquired = 20
 
 // An Inquiry asks about a record.
 type Inquiry struct {
-	// User is a user, or the id of a session. Empty: all sessions that subscribe to the record.
+	// User is a user, or the id of a session. Empty: all sessions that subscribe to the record, or were refused.
 	User      string
 	Topics    []string // in which the record is, or might have been
 	Partition int32
@@ -43,7 +42,8 @@ type InquiredSession struct {
 	Dropped          string   // why a right of its token was ignored
 	MayRead          bool     // one of the record's subjects
 	Rules            []RuleFinding
-	Refused          *Refusal
+	Refused          *Refusal               // Of several refusals, this one says most about the record.
+	ForgotRefusals   bool                   // The session has had more refusals than it keeps.
 	Subscriptions    []InquiredSubscription // those to the record first
 }
 
@@ -74,9 +74,6 @@ func ExplainRules(member auth.Member, tables auth.Tables, subjects []subject.Sub
 	return out[:min(len(out), maxInquired)]
 }
 
-// A Refusal is the last error that a session got for a subscription.
-type Refusal struct{ Subject, Code, Message string }
-
 // An InquiredSubscription is a subscription, with its positions in the record's partition.
 type InquiredSubscription struct {
 	Subject  string
@@ -95,16 +92,6 @@ func (s *session) tracker() *refusals.Tracker {
 		return nil
 	}
 	return s.srv.tracker
-}
-
-// noteRefusal keeps the error of a sub until the same sub succeeds.
-func (s *session) noteRefusal(op *protocol.Op, oe *protocol.Error) {
-	text := limits.Shorten(op.Text, maxSubjectListed)
-	if oe != nil {
-		s.refused.Store(&Refusal{text, oe.Code, limits.Shorten(oe.Message, 2*maxSubjectListed)})
-	} else if last := s.refused.Load(); last != nil && last.Subject == text {
-		s.refused.Store(nil)
-	}
 }
 
 // Inquire looks at all sessions. If ctx ends, it stops and returns ctx's error. Any goroutine may
@@ -131,7 +118,8 @@ func (srv *Server) Inquire(ctx context.Context, q Inquiry) (a InquiryAnswer, err
 				return st.Reads && o.Topic == st.Subject.Topic && st.Subject.Matches(o.Key)
 			})
 		}
-		if q.User == "" && !slices.ContainsFunc(covered, func(i int) bool { return i >= 0 }) {
+		isCovered := slices.ContainsFunc(covered, func(i int) bool { return i >= 0 })
+		if q.User == "" && !isCovered && s.refused.Load().newest((*Refusal).Covers, subjects) == nil {
 			return
 		}
 		if a.All++; a.All > maxInquired {
@@ -176,6 +164,7 @@ func (s *session) inquired(topics []string, subjects []subject.Subject) Inquired
 	if id != nil && s.srv.cfg.Tables != nil {
 		found.Rules = ExplainRules(id.Member, s.srv.cfg.Tables, subjects)
 	}
-	found.Refused = s.refused.Load()
+	refused := s.refused.Load()
+	found.Refused, found.ForgotRefusals = refused.mostRelevant(subjects), refused != nil && refused.hasForgotten
 	return found
 }

@@ -24,6 +24,7 @@ func (s *session) greet(asked *httpapi.URLSubs) {
 	s.sendWelcome(asked.Warnings)
 	if asked.Err != nil {
 		s.srv.metrics.countError(asked.Err.Code)
+		s.noteRefusal(asked.Err.Subject, asked.Err)
 		s.SendLocked(asked.Err)
 	}
 	if len(asked.Ops) > 0 {

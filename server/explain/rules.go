@@ -8,7 +8,6 @@ import (
 	"github.com/tidewire/tidewire/internal/userid"
 	"github.com/tidewire/tidewire/server/explain/report"
 	"github.com/tidewire/tidewire/wsedge"
-	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
 // This file tells how the rules of TIDEWIRE_MEMBER_SUB judge a record's subjects.
@@ -57,16 +56,8 @@ func (e *explanation) judgeAbsentUser() {
 	if rules == nil || e.user == "" || e.Found > 0 {
 		return
 	}
-	var subjects []subject.Subject
-	for _, t := range e.topics {
-		for _, text := range t.subjects {
-			if s, err := subject.Parse(text); err == nil {
-				subjects = append(subjects, s)
-			}
-		}
-	}
 	claim := cmp.Or(e.Config.Auth.UserClaim, userid.DefaultClaim)
-	findings := wsedge.ExplainRules(rules.Member(map[string]any{claim: e.user}), e.Bridge, subjects)
+	findings := wsedge.ExplainRules(rules.Member(map[string]any{claim: e.user}), e.Bridge, e.subjects())
 	e.noteRules(slices.DeleteFunc(findings, func(f wsedge.RuleFinding) bool {
 		return strings.Contains(strings.ReplaceAll(f.Rule, "${"+claim+"}", ""), "${")
 	}))

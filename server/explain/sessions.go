@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/tidewire/tidewire/internal/fields"
 	"github.com/tidewire/tidewire/server/explain/report"
 	"github.com/tidewire/tidewire/wsedge"
+	"github.com/tidewire/tidewire/wsedge/protocol"
 	"github.com/tidewire/tidewire/wsedge/subject"
 )
 
@@ -128,15 +130,20 @@ func (e *explanation) withoutSessions() {
 		e.Conclude(report.Elsewhere, "The record's subject is %s, not %s.", strings.Join(t.subjects, " and "), e.asked)
 	}
 	const noSession = "The record is there, but %s has no session on the nodes that answered"
+	const refused = "its token was refused or names another user, or its event stream was refused."
+	user := e.user
+	if strings.TrimSpace(user) != user { // Without quotes, nobody would see a space that was pasted with the name.
+		user = strconv.Quote(user)
+	}
 	switch {
 	case e.user == "":
 		e.Conclude(report.NoSession, "The record is there, but nobody subscribes to %s on the nodes that answered.", strings.Join(subjects, " or "))
 	case len(e.Unchecked) > 0:
-		e.Conclude(report.NoSession, noSession+".", e.user)
+		e.Conclude(report.NoSession, noSession+".", user)
 	case e.Config.EdgeSecret.IsSet():
-		e.Conclude(report.NoSession, noSession+": the app is on an edge node that was not asked, or is not connected, or its token was refused or names another user.", e.user)
+		e.Conclude(report.NoSession, noSession+": the app is on an edge node that was not asked, or is not connected, or "+refused, user)
 	default:
-		e.Conclude(report.NoSession, noSession+": the app is not connected, or its token was refused or names another user.", e.user)
+		e.Conclude(report.NoSession, noSession+": the app is not connected, or "+refused, user)
 	}
 }
 
@@ -174,7 +181,10 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession, isOne
 	}
 	own := e.judgeSession(who, s)
 	if r := s.Refused; r != nil {
-		note("refused", "%s, with %s: %s", r.Subject, r.Code, r.Message)
+		note("refused", "%s, with %s: %s", refusedSubject(r), r.Code, r.Message)
+	}
+	if s.ForgotRefusals && own.Cause == report.NotSubscribed {
+		e.NoteUnchecked("session %s has had more refusals than a node keeps", s.ID)
 	}
 	if isOneOfSeveral {
 		note("finding", "%s", own.Sentence)
@@ -199,19 +209,22 @@ func (e *explanation) judgeSession(who string, s *wsedge.InquiredSession) (own r
 	}
 	r := s.Refused
 	refusal := func(c report.Cause, why string) {
-		own.Conclude(c, "The subscription of %s to %s was refused with %s. %s", who, r.Subject, r.Code, why)
+		own.Conclude(c, "The subscription of %s to %s was refused with %s. %s", who, refusedSubject(r), r.Code, why)
 	}
 	switch {
-	case r != nil && !isCovered && e.asksForRecord(r.Subject):
-		if s.MayRead {
-			refusal(report.Refused, "The node answered: "+r.Message+".")
-		} else {
-			refusal(report.Refused, e.judgeRights(cmp.Or(s.User, who), s).Sentence)
+	case r != nil && !isCovered && slices.ContainsFunc(e.subjects(), r.MayCover):
+		var reasons []string
+		if s.MayRead || r.Code != protocol.CodeForbidden {
+			reasons = append(reasons, "The node answered: "+r.Message+".")
 		}
+		if !s.MayRead {
+			reasons = append(reasons, e.judgeRights(cmp.Or(s.User, who), s).Sentence)
+		}
+		refusal(report.Refused, strings.Join(reasons, " "))
 	case own.Cause != "":
 	case !s.MayRead:
 		return e.judgeRights(who, s)
-	case r != nil && e.topic(r.Subject) != nil:
+	case r != nil:
 		refusal(report.NotSubscribed, "The app has asked for none of the record's subjects.")
 	default:
 		own.Conclude(report.NotSubscribed, "The app of %s is connected and may read the record, but subscribes to none of its subjects.", who)
@@ -219,14 +232,18 @@ func (e *explanation) judgeSession(who string, s *wsedge.InquiredSession) (own r
 	return own
 }
 
-// asksForRecord reports whether a subject or a pattern covers one of the record's subjects.
-func (e *explanation) asksForRecord(text string) bool {
-	asked, err := subject.Parse(text)
-	t := e.topic(text)
-	return err == nil && t != nil && slices.ContainsFunc(t.subjects, func(own string) bool {
-		s, err := subject.Parse(own)
-		return err == nil && asked.Matches(s.Key)
-	})
+func refusedSubject(r *wsedge.Refusal) string { return cmp.Or(r.Subject, "an unknown subject") }
+
+// subjects returns the record's subjects in its topic and in all mappings.
+func (e *explanation) subjects() (all []subject.Subject) {
+	for _, t := range e.topics {
+		for _, text := range t.subjects {
+			if s, err := subject.Parse(text); err == nil {
+				all = append(all, s)
+			}
+		}
+	}
+	return all
 }
 
 // judgeRights says why a session may read none of the record's subjects.
@@ -270,6 +287,9 @@ func (e *explanation) judgeSubscription(r *report.Report, who string, s *wsedge.
 		r.Conclude(t.cause, "%s", t.why)
 	case sub.Covers == "":
 		r.Conclude(report.Elsewhere, "The app of %s subscribes to %s, but the record's subject is %s.", who, sub.Subject, strings.Join(t.subjects, " and "))
+	case sub.State && sub.Covers == "/"+t.topic:
+		r.Conclude(report.NoSubject, "The record has no key, so no list has it, and neither has the state of %s to which %s subscribes. "+
+			"Only an app that handles single messages sees such a record, and only while it is new.", sub.Subject, who)
 	case sub.Unfit:
 		r.Conclude(report.Filtered, "The record does not match the filter %s with which %s subscribes to %s%s.", sub.Filter, who, sub.Subject, e.hidden(t.topic, sub.Names))
 	case !sub.State && (t.pos.Epoch == 0 || !t.pos.After(sub.From)):

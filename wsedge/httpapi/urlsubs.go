@@ -30,7 +30,13 @@ func (a *API) urlSubs(r *http.Request) *URLSubs {
 	if hasSubject(r.URL.RawQuery) {
 		var err error
 		subs.Ops, err = a.streamOps(r)
-		errors.As(err, &subs.Err)
+		if oe, ok := errors.AsType[*protocol.Error](err); ok {
+			own := *oe // Some errors are shared by all sessions.
+			if subjects := r.URL.Query()["subject"]; len(subjects) == 1 {
+				own.Subject = subjects[0]
+			}
+			subs.Err = &own
+		}
 		return subs
 	}
 	for _, name := range unknownParameters(r.URL.Query(), nil) {

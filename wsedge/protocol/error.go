@@ -49,6 +49,9 @@ type Error struct {
 	Status  int             // HTTP status, if Code does not decide it; 0: it does
 	Refusal refusals.Reason // It is for the node's warning about refusals, and is never sent.
 	Cause   error           // It is set only where the node acts on it, and is never sent.
+
+	// MayBeSub marks an error of Protocol.Next for a sub, or for an op of no known kind. It is never sent.
+	MayBeSub bool
 }
 
 func (e *Error) Error() string { return e.Code + ": " + e.Message }
