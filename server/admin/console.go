@@ -40,6 +40,8 @@ func (a *API) consoleTopics(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := console.Catalogue{Config: a.Config, Bridge: a.Bridge, Cache: a.Cache, ClientAddr: a.ClientAddr}
+	_, isListed := a.KafkaTopics()
+	c.IsKafkaUnknown = !isListed
 	for _, absent := range a.Topics.Absent() {
 		c.Missing = append(c.Missing, bridge.NotServed{Topic: absent.Topic, Message: absent.Message})
 	}

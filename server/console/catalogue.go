@@ -25,6 +25,8 @@ type Catalogue struct {
 	Cache      *cache.Store
 	ClientAddr string
 	Missing    []port.NotServed // These configured topics are not in Kafka, or hidden.
+	// IsKafkaUnknown is true until Kafka has listed its topics.
+	IsKafkaUnknown bool
 }
 
 // A Listing is the answer to GET /console/topics.
@@ -38,6 +40,8 @@ type Listing struct {
 	Read     int     `json:"read"`
 	Mappings int     `json:"mappings"`
 	Shown    []Entry `json:"shown"`
+	// IsKafkaUnknown means that Kafka has not listed its topics yet, so only names from the settings are right.
+	IsKafkaUnknown bool `json:"kafka_unknown,omitempty"`
 }
 
 // An Entry describes a topic or a mapping.
@@ -73,7 +77,7 @@ func (c Catalogue) List(ctx context.Context, text string) Listing {
 	}
 	out := Listing{
 		ClientAddr: c.ClientAddr, PublicURL: publicURL(c.Config, c.ClientAddr), HasTLS: hasTLS(c.Config), HasTokens: c.Config.Auth != nil,
-		Found: len(names), Shown: []Entry{},
+		Found: len(names), Shown: []Entry{}, IsKafkaUnknown: c.IsKafkaUnknown,
 	}
 	for _, name := range names {
 		view, _ := c.Bridge.Topic(name)
@@ -96,6 +100,9 @@ func (c Catalogue) entry(ctx context.Context, name string, isIndexed bool) Entry
 	view, _ := c.Bridge.Topic(name)
 	source, mapping := sourceOf(c.Config.Mappings, name)
 	e := Entry{Topic: name, Mapping: mapping, Format: c.format(source), CanSubscribe: view.Exposed, CanPublish: view.Publish, HasState: view.State}
+	if name == c.Config.Presence { // Only the nodes write to it.
+		e.CanPublish = false
+	}
 	for _, m := range c.Missing {
 		if m.Topic == source {
 			e.Missing = m.Message

@@ -35,6 +35,8 @@ type Ingest struct {
 	UnknownLag int   `json:"unknown_lag"` // Lag leaves out this many partitions.
 	// BehindSeconds is how long the oldest unread record has been in Kafka at least.
 	BehindSeconds int64 `json:"behind_seconds"`
+	// IsKafkaUnknown means that Kafka has not listed its topics yet, so the counts may lack some.
+	IsKafkaUnknown bool `json:"kafka_unknown,omitempty"`
 }
 
 func sumUp(topics []health.Progress) Ingest {
@@ -181,6 +183,7 @@ func (v *View) update(status health.Cluster, now time.Time) {
 		return cmp.Or(cmp.Compare(b.severity(), a.severity()), cmp.Compare(v.ranking.scores[b.Topic], v.ranking.scores[a.Topic]))
 	})
 	v.health, v.ingest = health.Diagnose(status, progress), sumUp(progress)
+	v.ingest.IsKafkaUnknown = inKafka == nil
 	v.durations = v.clock.observe(status, v.health.Problems, now)
 }
 

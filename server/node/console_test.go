@@ -176,3 +176,13 @@ func TestConsoleOnTheAdminPort(t *testing.T) {
 		}
 	})
 }
+
+// The list of topics said that the presence topic takes publishes, which the node refuses.
+func TestConsoleShowsThePresenceTopicAsReadOnly(t *testing.T) {
+	inPresenceBubble(t, nil, func(t *testing.T, c *aCluster) {
+		_, body := c.nodes[0].ask("/console/topics?topic=presence")
+		if !strings.Contains(body, `"subscribe": true`) || !strings.Contains(body, `"publish": false`) {
+			t.Errorf("the list is %s", body)
+		}
+	})
+}

@@ -70,6 +70,7 @@ export async function run(it) {
 
   await act(it, 'stop-n1');
   await shows(it, page, { '#status': '[unknown] No answer not connected', '#flow [data-level]:not([data-level=unknown])': '', '#tiles strong': '–|–|–|–' });
+  await shows(it, page, { '#events li:first-child': /No answer: / });
   await it.shot(page, 'console-unknown');
   await accessible(it, page, 'a node that does not answer');
 }

@@ -7,7 +7,7 @@ import { openView, shows } from './consolelib.mjs';
 /** @param {It} it */
 export async function run(it) {
   const page = await it.page(await it.browser());
-  await { subscribeAgain, otherTopic, tooLarge, deletedSamples, wholeInput, failingConnection, scrolling, dates }[it.args.part](it, page);
+  await { subscribeAgain, otherTopic, tooLarge, deletedSamples, wholeInput, failingConnection, scrolling, dates, publishOnly }[it.args.part](it, page);
 }
 
 /** @type {(it: It, page: Page) => Promise<void>} */
@@ -147,4 +147,16 @@ async function dates(it, page) {
   await page.clock.setFixedTime('2030-03-07T12:00:00');
   await shows(it, page, { '#events li:last-child time': '3/4/2030, 12:00:00 PM' });
   await it.shots(page, 'console-dates');
+}
+
+/**
+ * Apps may publish to the topic inbox, which the node does not read.
+ * @type {(it: It, page: Page) => Promise<void>}
+ */
+async function publishOnly(it, page) {
+  await openTopics(it, page);
+  await page.locator('#pub-subject').fill('/inbox/1');
+  await page.locator('#pub-value').fill('{}');
+  await page.getByRole('button', { name: 'Publish' }).click();
+  await shows(it, page, { '#pub-answer': 'published: partition 0, offset 0' });
 }

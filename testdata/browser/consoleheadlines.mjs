@@ -1,5 +1,5 @@
 // The console's headlines say the worst that their details know, and do not count the console itself.
-import { act, openView, refreshed, shows } from './consolelib.mjs';
+import { act, explain, openView, refreshed, shows } from './consolelib.mjs';
 
 /** @typedef {import('playwright-core').Page} Page */
 /** @typedef {import('./lib.mjs').It} It */
@@ -27,22 +27,6 @@ function connectDevice(it, token) {
       else if (m.op === 'error' && m.retry_ms) setTimeout(subscribe, m.retry_ms);
       else if (m.op === 'live' || m.op === 'error') resolve();
     };
-  });
-}
-
-/**
- * explain asks until the verdict fits, because a busy node may not answer in time.
- * @type {(it: It, page: Page, subject: string, wanted: RegExp, isFine?: boolean) => Promise<void>}
- */
-async function explain(it, page, subject, wanted, isFine = false) {
-  await openView(page, 'Sessions');
-  await page.locator('#ask-subject').fill(subject);
-  await page.locator('#ask-user').fill('anna');
-  await it.settles(async (check) => {
-    await page.getByRole('button', { name: 'Explain' }).click();
-    const verdict = await page.locator('#verdict', { hasNotText: 'Looking in Kafka' }).textContent();
-    check(wanted.test(verdict), `the verdict is "${verdict}", want ${wanted}`);
-    check(await page.locator('#verdict.fine').count() === Number(isFine), `"${verdict}" has the wrong colour`);
   });
 }
 

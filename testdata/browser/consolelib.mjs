@@ -41,3 +41,19 @@ export function shows(it, page, wanted) {
 export async function refreshed(page, path) {
   for (let i = 0; i < 2; i++) await page.waitForRequest((request) => new URL(request.url()).pathname === path);
 }
+
+/**
+ * explain asks about Anna until the verdict fits, because a busy node may not answer in time.
+ * @type {(it: It, page: Page, subject: string, wanted: RegExp, isFine?: boolean) => Promise<void>}
+ */
+export async function explain(it, page, subject, wanted, isFine = false) {
+  await openView(page, 'Sessions');
+  await page.locator('#ask-subject').fill(subject);
+  await page.locator('#ask-user').fill('anna');
+  await it.settles(async (check) => {
+    await page.getByRole('button', { name: 'Explain' }).click();
+    const verdict = await page.locator('#verdict', { hasNotText: 'Looking in Kafka' }).textContent();
+    check(wanted.test(verdict), `the verdict is "${verdict}", want ${wanted}`);
+    check(await page.locator('#verdict.fine').count() === Number(isFine), `"${verdict}" has the wrong colour`);
+  });
+}

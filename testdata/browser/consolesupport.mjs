@@ -77,6 +77,12 @@ export async function run(it) {
   await it.until('the login', page, () => document.getElementById('login').open);
   const left = await page.evaluate(() => ['verdict', 'facts', 'log', 'session-list', 'catalogue'].map((id) => document.getElementById(id).textContent).join(''));
   it.check(left === '' && await page.locator('#token').inputValue() === '', `behind the login, the page has "${left.slice(0, 200)}" or a token`);
+  const data = await page.evaluate(() => {
+    const fields = [...document.querySelectorAll('input, textarea')].map((field) => field.value);
+    return `${document.documentElement.textContent} ${fields}`.match(/shop\.public|my-orders|notes|\bn1\b|watching/g);
+  });
+  it.check(!data, `behind the login, the page has ${data}`);
+  await it.shot(page, 'console-login-ended');
 }
 
 /**

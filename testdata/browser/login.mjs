@@ -29,4 +29,11 @@ export async function run(it) {
   it.check(!readable.includes('tidewire_admin') && !readable.includes(it.args.token), 'a script can read the cookie or the token');
   await page.reload();
   await it.until('the console after a reload', page, shown);
+
+  // A login in another tab also ends this tab's dialog, which would otherwise cover the data.
+  const cookies = await context.cookies();
+  await context.clearCookies();
+  await it.until('to be asked again', page, () => document.getElementById('login').open);
+  await context.addCookies(cookies);
+  await it.until('the console after a login elsewhere', page, shown);
 }

@@ -123,7 +123,7 @@ func TestConsoleShowsADeletedTopicThroughout(t *testing.T) {
 
 func TestConsoleFormsDoWhatTheyShow(t *testing.T) {
 	b := findBrowser(t)
-	kafka := kafkatest.Fake(t, kfake.SeedTopics(60, "prices"))
+	kafka := kafkatest.Fake(t, kfake.SeedTopics(60, "prices"), kfake.SeedTopics(1, "inbox"))
 	createTable(t, kafka, "orders")
 	var orders []*kafkatest.Record
 	for i := range 50 {
@@ -134,9 +134,11 @@ func TestConsoleFormsDoWhatTheyShow(t *testing.T) {
 		orders = append(orders, &kafkatest.Record{Topic: "carts", Key: []byte(key), Value: []byte("{}")})
 	}
 	kafkatest.NewProducer(t, kafka.Brokers()).Produce(orders...)
-	n := nodetest.Serve(t, 1, kafka.Brokers(), "carts,orders,prices")[0]
+	n := nodetest.Serve(t, 1, kafka.Brokers(), "carts,orders,prices", func(c *config.Config) {
+		c.PublishTopics = nodetest.Selectors(t, "carts,orders,prices,inbox")
+	})[0]
 	consoleOf(b, kafka, n).runParts(t, "consoleforms", map[string]any{},
-		"subscribeAgain", "otherTopic", "tooLarge", "deletedSamples", "wholeInput", "failingConnection", "scrolling", "dates")
+		"subscribeAgain", "otherTopic", "tooLarge", "deletedSamples", "wholeInput", "failingConnection", "scrolling", "dates", "publishOnly")
 }
 
 // runParts runs parts of a scenario as subtests.

@@ -2,10 +2,10 @@
 import { $, control, put, counted } from './dom.js';
 import { catalogue } from './catalogue.js';
 import { showNodes, showGroups, showPartitions, bestGroups } from './cluster.js';
-import { logChanges } from './events.js';
+import { logChanges, logSilence } from './events.js';
 import { showFlow, showUnknownFlow } from './flow.js';
 import { rememberNodes, showGone } from './gone.js';
-import { login } from './login.js';
+import { closeLogin, endLogin, login } from './login.js';
 import { Poll } from './poll.js';
 import { showHealth } from './problems.js';
 import { Rates } from './rates.js';
@@ -43,6 +43,7 @@ const cluster = new Poll(() => `/status?${new URLSearchParams({ view: 'console',
       showUnknown('reload this page');
       return;
     }
+    closeLogin();
     $('silent').hidden = true;
     document.body.classList.remove('stale');
     const nodes = [...(s.nodes ?? [])].sort((a, b) => (a.node < b.node ? -1 : 1));
@@ -53,30 +54,32 @@ const cluster = new Poll(() => `/status?${new URLSearchParams({ view: 'console',
     const groups = bestGroups(nodes), partitions = s.partitions;
     showHealth(s.health, readiness(nodes, unreachable, groups), s.durations);
     showFlow({ ...s, nodes, unreachable }, rates);
-    logChanges(nodes, unreachable, groups, partitions, s.health.headline);
+    logChanges(nodes, unreachable, groups, partitions, s.health);
     showTiles(rates, nodes);
     showNodes(nodes, unreachable, rates, groups);
     showGroups(nodes, groups);
     showUnlisted(nodes);
-    showTopics(s.topics, s.ingest.topics, nodes);
-    showPartitions(partitions, s.ingest.partitions);
+    showTopics(s.topics, s.ingest, nodes);
+    showPartitions(partitions, s.ingest);
     rememberNodes(nodes, unreachable);
   },
   failure({ since, why, next, status }) {
     if (status === 401) { // the node works, but wants a token
       $('silent').hidden = true;
       showUnknown('needs the admin token');
-      login(refresh);
+      if (polls.some((poll) => poll.since)) endLogin();
+      else login(refresh);
       return;
     }
+    logSilence(why);
     showGone({ since, why, next });
     showUnknown('not connected', 'No answer');
   },
 });
 
-const sessions = watchSessions();
+const polls = [cluster, watchSessions(), catalogue];
 function refresh() {
-  for (const poll of [cluster, sessions, catalogue]) poll.now();
+  for (const poll of polls) poll.now();
 }
 $('again').addEventListener('click', refresh);
 for (const id of ['filter', 'order']) {

@@ -1,9 +1,8 @@
 // The list of topics and mappings, with real subjects that open the live view.
 import { $, control, element, data, put, Keyed, textList } from './dom.js';
 import { setClientPort } from './code.js';
-import { topicCount } from './counts.js';
+import { KAFKA_UNKNOWN, topicCount } from './counts.js';
 import { rememberFormats } from './formats.js';
-import { onLogout } from './login.js';
 import { Poll } from './poll.js';
 import { hasState, watch } from './subscribe.js';
 import { currentView } from './views.js';
@@ -70,27 +69,29 @@ function updateSamples(row, entry) {
 
 /** @typedef {{found: number, read: number, mappings: number, shown: Entry[]}} Found */
 
-/** @param {Found & {client: string, tls: boolean, tokens: boolean}} listing */
+/** @param {Found & {client: string, tls: boolean, tokens: boolean, kafka_unknown?: boolean}} listing */
 function show(listing) {
-  const { found, read, mappings, shown } = listing;
+  const { found, read, mappings, shown, kafka_unknown: isUnknown } = listing;
   setClientPort(listing);
   rememberFormats(shown);
   $('token-field').hidden = !listing.tokens;
-  put($('catalogue-count'), `${control('catalogue-filter').value.trim() ? 'matching: ' : ''}${topicCount({ all: found, read, mappings, shown: shown.length })}`);
+  const matching = control('catalogue-filter').value.trim() ? 'matching: ' : '';
+  const counts = topicCount({ all: found, read, mappings, shown: shown.length });
+  put($('catalogue-count'), isUnknown ? KAFKA_UNKNOWN : matching + counts);
   rows.sync(shown, (entry) => entry.topic, (row, entry) => {
     hasState.set(entry.topic, entry.state);
     updateSamples(row, entry);
     row.root.classList.toggle('missing', Boolean(entry.missing));
-    row.showTags(tagsOf(entry));
+    row.showTags(isUnknown ? [] : tagsOf(entry));
     put(row.template, entry.mapping ? `${entry.topic} = ${entry.mapping}` : '');
     row.subjects.sync(entry.subscribe ? [`/${entry.topic}/*`, ...row.samples] : [], (subject) => subject, () => {});
-    put(row.note, noteOf(entry, row.samples.length > 0));
+    put(row.note, isUnknown ? 'It waits for Kafka.' : noteOf(entry, row.samples.length > 0));
   });
 }
 
 export const catalogue = new Poll(() => `/console/topics?${new URLSearchParams({ topic: control('catalogue-filter').value.trim() })}`, 3000, {
   answer: show,
-  failure: () => put($('catalogue-count'), 'not up to date'),
+  failure: ({ why }) => put($('catalogue-count'), `not up to date: ${why}`),
   isWanted: () => currentView() === 'topics',
 });
 
@@ -104,4 +105,3 @@ $('catalogue-filter').addEventListener('input', () => {
   catalogue.now();
 });
 addEventListener('hashchange', () => catalogue.now());
-onLogout(() => rows.sync([], () => '', () => {}));

@@ -1,6 +1,6 @@
 // The view of nodes, Raft groups and partitions.
 import { $, element, put, Keyed, cells, count, counted, rate, bytes, span } from './dom.js';
-import { partitionCount } from './counts.js';
+import { KAFKA_UNKNOWN, partitionCount } from './counts.js';
 
 // bestGroups returns the newest report on each group: that with the highest term, preferably from its coordinator.
 export function bestGroups(nodes) {
@@ -118,8 +118,8 @@ export function showGroups(nodes, groups) {
 // Partitions: those that the node chose by the filter and the order.
 const partRows = new Keyed($('parts'), () => cells(['partition', 'coordinator', 'records/s', 'lag', 'epoch', 'seqno', 'next offset'], [2, 3, 4, 5, 6]));
 
-export function showPartitions(partitions, read) {
-  put($('parts-count'), partitionCount(partitions, read));
+export function showPartitions(partitions, ingest) {
+  put($('parts-count'), ingest.kafka_unknown ? KAFKA_UNKNOWN : partitionCount(partitions, ingest.partitions));
   partRows.sync(partitions.shown, (p) => `${p.topic}/${p.partition}`, (row, p) => {
     row.fill([`${p.topic}/${p.partition}`, p.coordinator || 'none', rate(p.rate), p.lag >= 0 ? count(p.lag) : '?', p.epoch, count(p.seqno), count(p.next_offset)]);
     row.root.classList.toggle('bad', !p.coordinator);

@@ -1,6 +1,9 @@
 // All views count topics and partitions as the overview's box for Kafka does. What else a list has is counted apart.
 import { count, counted } from './dom.js';
 
+/** This text replaces the counts, which would be 0 although Kafka has topics. */
+export const KAFKA_UNKNOWN = 'unknown, because Kafka has not listed its topics yet';
+
 /** @type {(read: number, others: (string | 0 | false)[]) => string} */
 const plus = (read, others) => [count(read), ...others.filter(Boolean)].join(' + ');
 

@@ -3,6 +3,7 @@ import { $, element, data, counted } from './dom.js';
 import { timeElement } from './times.js';
 
 let previous = null; // the status to which logChanges compares the next one
+let isSilent = false; // The last request for the status has failed.
 
 function logEvent(...parts) {
   const li = element('li');
@@ -11,10 +12,30 @@ function logEvent(...parts) {
   while ($('events').childElementCount > 50) $('events').lastChild.remove();
 }
 
-// logChanges lists what has changed since the last status: nodes, coordinators, epochs, partitions.
-export function logChanges(nodes, unreachable, groups, partitions, headline) {
+/**
+ * logSilence marks the start of a time of which the list knows nothing.
+ * @param {string} why
+ */
+export function logSilence(why) {
+  if (!isSilent) logEvent('No answer: ', data(why, 'dim'));
+  isSilent = true;
+}
+
+/**
+ * logProblems names the problems that have come or gone, because the overview shows only the current ones.
+ * @type {(before: import('./problems.js').Problem[], now: import('./problems.js').Problem[]) => void}
+ */
+function logProblems(before, now) {
+  const lacking = (problems, others) => problems.filter((p) => !others.some((other) => other.title === p.title));
+  for (const p of lacking(before, now)) logEvent('no longer reported: ', data(p.title));
+  for (const p of lacking(now, before).reverse()) logEvent(data(p.title), ': ', data(p.cause, 'dim'));
+}
+
+// logChanges lists what has changed since the last status: nodes, coordinators, epochs, partitions, problems.
+export function logChanges(nodes, unreachable, groups, partitions, { headline, problems }) {
   const now = {
     headline,
+    problems,
     nodes: new Map([...nodes.map((n) => [n.node, n.ready ? 'ready' : 'not ready']), ...Object.keys(unreachable).map((n) => [n, 'unreachable'])]),
     leaders: new Map(groups.map((g) => [g.group, g.leader])),
     epochs: partitions.epochs,
@@ -37,9 +58,11 @@ export function logChanges(nodes, unreachable, groups, partitions, headline) {
     const epochs = now.epochs - previous.epochs, appeared = now.partitions - previous.partitions;
     if (epochs > 0) logEvent(data(partitions.last_epoch), `${epochs > 1 ? ` and ${counted(epochs - 1, 'more partition')}` : ''} began a new epoch`);
     if (appeared > 0) logEvent(counted(appeared, 'new partition'));
-    if (headline !== previous.headline) logEvent(headline);
   } else {
     logEvent('watching');
   }
+  logProblems(previous?.problems ?? [], problems);
+  if (isSilent || (previous && headline !== previous.headline)) logEvent(headline);
+  isSilent = false;
   previous = now;
 }

@@ -1,6 +1,5 @@
 // The search: why a user has a record or lacks it, as tidectl explain says it.
 import { $, control, element, data, put } from './dom.js';
-import { onLogout } from './login.js';
 import { request } from './request.js';
 
 const TIMEOUT = 30000;
@@ -21,15 +20,11 @@ $('ask').addEventListener('submit', async (event) => {
   const own = ++asked;
   show('Looking in Kafka and on all nodes…', [], true);
   try {
-    const query = new URLSearchParams({ subject: control('ask-subject').value.trim(), user: control('ask-user').value.trim() });
+    // Neither field is trimmed, because a key or a user's name may end in a space.
+    const query = new URLSearchParams({ subject: control('ask-subject').value, user: control('ask-user').value });
     const report = await request(`/explain?${query}`, TIMEOUT);
     if (own === asked) show(report.sentence, [...report.record, ...report.sessions], report.cause === 'sent' && !report.unchecked);
   } catch (err) {
     if (own === asked) show(`${err.status < 500 ? 'Refused' : 'No answer'}: ${err.message}`);
   }
-});
-
-onLogout(() => {
-  asked++;
-  show('');
 });

@@ -12,7 +12,8 @@ import { $, element, data, put, attribute, Keyed, count, counted, rate, span } f
  * @property {NodeStatus[]} nodes
  * @property {Record<string, string>} unreachable
  * @property {import('./problems.js').Report} health
- * @property {{topics: number, partitions: number, lag: number, unknown_lag: number, behind_seconds: number}} ingest
+ * @property {{topics: number, partitions: number, lag: number, unknown_lag: number, behind_seconds: number,
+ *   kafka_unknown?: boolean}} ingest
  */
 
 const IDLE_SECONDS = 3; // After this time without records, a link shows when the last one passed.
@@ -52,8 +53,9 @@ function showKafka(status) {
   const brokers = reports.find((k) => k.brokers)?.brokers.toSorted() ?? [];
   const level = levelOf(status, 'kafka');
   showStage('kafka', level === 'ok' && !reports.some((k) => k.brokers && !k.failure) ? 'unknown' : level);
-  put($('kafka-figure'), brokers.length ? counted(status.ingest.topics, 'topic') : '?');
-  put($('kafka-more'), brokers.length ? counted(status.ingest.partitions, 'partition') : '');
+  const isCounted = brokers.length > 0 && !status.ingest.kafka_unknown;
+  put($('kafka-figure'), isCounted ? counted(status.ingest.topics, 'topic') : '?');
+  put($('kafka-more'), isCounted ? counted(status.ingest.partitions, 'partition') : '');
   put($('kafka-brokers'), brokers.length > 1 ? `${brokers[0]} and ${brokers.length - 1} more` : brokers.join());
 }
 

@@ -7,17 +7,6 @@ const TIMEOUT = 30000;
 const dialog = /** @type {HTMLDialogElement} */ ($('login'));
 let done = () => {};
 
-/** @type {(() => void)[]} */
-const erasers = [];
-
-/**
- * onLogout registers a function that removes what the page has shown with the admin token.
- * @param {() => void} erase
- */
-export function onLogout(erase) {
-  erasers.push(erase);
-}
-
 /** @type {(text: string, look: 'dim' | 'bad') => void} */
 function say(text, look) {
   put($('login-why'), text);
@@ -26,10 +15,20 @@ function say(text, look) {
 
 export function login(after) {
   done = after;
-  for (const erase of erasers) erase();
   if (dialog.open) return;
   say('', 'dim');
   dialog.showModal();
+}
+
+/** endLogin reloads the page, because only that is sure to remove all that it has shown, kept or still awaits. */
+export function endLogin() {
+  $('main').hidden = true;
+  location.reload();
+}
+
+/** closeLogin removes the dialog when the node answers without it, as after a login in another tab. */
+export function closeLogin() {
+  dialog.close();
 }
 
 $('login-form').addEventListener('submit', async (event) => {

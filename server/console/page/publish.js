@@ -33,7 +33,8 @@ $('pub').addEventListener('input', () => { unconfirmed = undefined; });
 $('pub').addEventListener('submit', (event) => {
   event.preventDefault();
   const form = control('pub-form').value, value = control('pub-value').value;
-  const op = { op: 'pub', subject: control('pub-subject').value, ack: 'replicated' };
+  // The op waits only for Kafka, because a node refuses the ack "replicated" for a topic that it does not read.
+  const op = { op: 'pub', subject: control('pub-subject').value };
   try {
     if (form === 'data') {
       JSON.parse(value); // throws if it is not JSON

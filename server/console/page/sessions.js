@@ -1,5 +1,4 @@
 import { $, control, element, put, Keyed, count, counted, span } from './dom.js';
-import { onLogout } from './login.js';
 import { Poll } from './poll.js';
 
 // The sessions of this node, the furthest behind first, a page at a time.
@@ -83,9 +82,5 @@ export function watchSessions() {
   $('newer').addEventListener('click', () => turn(-PAGE));
   $('older').addEventListener('click', () => turn(PAGE));
   $('sessions-user').addEventListener('input', () => turn(-offset));
-  onLogout(() => {
-    rows.sync([], () => '', () => {});
-    put($('sessions-note'), '');
-  });
   return poll;
 }

@@ -4,7 +4,6 @@ import { answer, showWarnings } from './answers.js';
 import { showCode } from './code.js';
 import { disconnect, isSubscribing, on, send } from './connection.js';
 import { addLine, clearLog } from './log.js';
-import { onLogout } from './login.js';
 import { addRecord, expectPage, forgetPages, showPage } from './pages.js';
 import { showSchema } from './schema.js';
 
@@ -99,10 +98,6 @@ function erase() {
 }
 
 $('token').addEventListener('input', erase);
-onLogout(() => {
-  erase();
-  control('token').value = '';
-});
 
 /**
  * report also replaces "subscribed" beside the button, because new records push a line out of the list.

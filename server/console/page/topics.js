@@ -1,7 +1,7 @@
 // The overview's tables: the figures of each topic, and the unmapped records.
 import { $, element, put, Keyed, cells, count, counted, rate, bytes } from './dom.js';
 import { findTopic } from './catalogue.js';
-import { topicCount } from './counts.js';
+import { KAFKA_UNKNOWN, topicCount } from './counts.js';
 
 // This table shows the unmapped records. All nodes count the same ones, but some have begun later, so the highest count is shown.
 const unlistedRows = new Keyed($('unlisted-rows'), () => cells(['topic or mapping', 'reason', 'records', 'last partition', 'last offset'], [2, 3, 4]));
@@ -50,10 +50,11 @@ function lagOf({ lag, unknown_lag: unknown }) {
   return lag > 0 ? `≥ ${count(lag)}` : '?';
 }
 
-export function showTopics({ all, mappings, shown }, read, nodes) {
+export function showTopics({ all, mappings, shown }, ingest, nodes) {
   const keys = new Map(nodes.flatMap((n) => n.state ?? []).filter((s) => !s.waiting && !s.message).map((s) => [s.topic, s.keys]));
   const indexes = tightestIndexes(nodes);
-  put($('topics-count'), topicCount({ all, read, mappings, shown: shown.length }));
+  const counts = topicCount({ all, read: ingest.topics, mappings, shown: shown.length });
+  put($('topics-count'), ingest.kafka_unknown ? KAFKA_UNKNOWN : counts);
   topicRows.sync(shown, (t) => t.topic, (row, t) => {
     const keyCount = keys.has(t.topic) ? count(keys.get(t.topic)) : '–';
     row.fill([t.topic, count(t.partitions), rate(t.rate), lagOf(t), keyCount, ...indexCells(indexes.get(t.topic))]);
