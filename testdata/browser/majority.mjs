@@ -15,12 +15,12 @@ export async function run(it) {
     await it.demo('crash', node);
     await it.reaches(node, 'stopped');
   }
-  await shows(it, page, { '#majority': /^3 of 3 nodes are down, and new records need two that run\. Start two again/, '#stop-here:enabled': 'Start n1 again' });
+  await shows(it, page, { '#majority': /^3 of 3 nodes are down, and new records need two that run\. Start two again/, '#stop-here[aria-disabled=false]': 'Start n1 again' });
   await shows(it, page, { '#where.bad': '3 nodes down', '#groups tr': '' });
   await page.evaluate((original) => { Math.random = original; }, random);
   await it.shots(page, 'page-all-crashed');
   await page.locator('#stop-here').click();
-  await shows(it, page, { '#majority': /^2 of 3 nodes are down.* Start one again/, '#stop-here:enabled': 'Start n2 again' });
+  await shows(it, page, { '#majority': /^2 of 3 nodes are down.* Start one again/, '#stop-here[aria-disabled=false]': 'Start n2 again' });
   await page.locator('#stop-here').click();
   await stream.more(100);
   await shows(it, page, { '#majority': '', '#where': /^on node/ });

@@ -46,9 +46,10 @@ export async function run(it) {
  */
 async function loseTheDemo(it, page) {
   await page.route('**/demo/status', (route) => route.abort());
-  await shows(it, page, { '#nodes .what': /^(\[degraded\] n\d: unknown[^|]*\|?){3}$/, '#nodes button:enabled': '' });
+  await shows(it, page, { '#nodes .what': /^(\[degraded\] n\d: unknown[^|]*\|?){3}$/, '#nodes button:not([aria-disabled=true])': '' });
+  await shows(it, page, { '#where.off': 'the demo does not answer' });
   await page.unroute('**/demo/status');
-  await shows(it, page, { '#nodes button:enabled': 'Crash n1|Crash n2|Crash n3' });
+  await shows(it, page, { '#nodes button:not([aria-disabled=true])': 'Crash n1|Crash n2|Crash n3' });
 }
 
 /**

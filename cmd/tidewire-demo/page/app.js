@@ -3,7 +3,7 @@ import { Tidewire, indexedDBStore } from './tidewire.js';
 import { CHAT, CHAT_PAGE, followChat, restoreChat, savedChat, showMessage } from './chat.js';
 import { mayLoseMessage, showForm } from './compose.js';
 import { Count } from './count.js';
-import { $, element, put } from './dom.js';
+import { $, allowClicks, element, put } from './dom.js';
 import { FlightSocket, isInFlight } from './flight.js';
 import { showOrders } from './orders.js';
 import { PageStorage, claimDevice, load, save } from './storage.js';
@@ -45,7 +45,7 @@ function tileFor(symbol) {
 
 function price(m) {
   const bid = m.value?.bid;
-  if (typeof bid !== 'number') return;
+  if (!Number.isFinite(bid)) return;
   const t = tileFor(m.subject.slice('/prices/'.length));
   if (!t) return;
   const last = t.bids.at(-1);
@@ -94,18 +94,22 @@ let outage = ''; // It says in a few words why the cluster gets no new records.
 let failures = 0; // This many requests for the status have failed in a row.
 const MAX_FAILURES = 3; // The address is unavailable for a moment while its node starts or stops.
 
+// A browser without a network still reaches a demo on its own machine, so its word alone is not enough.
+const isOffline = () => !navigator.onLine && (!here || failures > 0);
+
 function connection() {
   if (isInFlight()) return outage ? `flight mode, ${outage}` : 'flight mode';
+  if (isOffline()) return 'offline';
   if (outage) return outage; // A node keeps its connections for some seconds after it has lost its majority.
-  if (here) return `on node ${here}`;
   if (client.state === 'paused') return 'paused while hidden';
-  if (failures >= MAX_FAILURES) return NO_DEMO;
+  if (failures >= MAX_FAILURES) return NO_DEMO; // A dead connection looks open until its heartbeat is overdue.
+  if (here) return `on node ${here}`;
   return last ? `left ${last}, moving…` : 'connecting…';
 }
 
 function showWhere() {
   put('where', connection());
-  $('where').classList.toggle('off', !here);
+  $('where').classList.toggle('off', !here || isOffline() || failures >= MAX_FAILURES);
   $('where').classList.toggle('bad', Boolean(outage));
   const at = nodes.find((n) => n.id === here);
   if (!at?.admin) return; // The link stays, so that the header does not move.
@@ -125,6 +129,11 @@ showWhere();
 for (const event of ['connecting', 'paused']) client.on(event, showOffline);
 $('flight').addEventListener('change', () => {
   logEvent(`flight mode ${isInFlight() ? 'on' : 'off'}`);
+  showOffline();
+  client.networkChanged();
+});
+// The client would trust its connection until the next heartbeat is overdue. A new one shows at once what still works.
+addEventListener('offline', () => {
   showOffline();
   client.networkChanged();
 });
@@ -246,7 +255,8 @@ async function control(what, id) {
 }
 
 // onSingleClick ignores the second click of a double click, because the button may do the opposite by then.
-const onSingleClick = (act) => (event) => event.detail > 1 || act();
+// It also ignores a button that allowClicks has disabled.
+const onSingleClick = (act) => (event) => event.detail > 1 || event.currentTarget.ariaDisabled === 'true' || act();
 
 function stateOf(n) {
   if (n.state === 'running') return n.ready ? `running, ${n.connections} connected` : 'running, not ready';
@@ -268,7 +278,7 @@ function showNode(n) {
   r.button.dataset.what = n.state === 'stopped' ? 'start' : 'crash';
   const text = n.state === 'stopped' ? `Start ${n.id} again` : `Crash ${n.id}`;
   if (r.button.textContent !== text) r.button.textContent = text;
-  r.button.disabled = n.state === 'stopping' || n.state === 'unknown';
+  allowClicks(r.button, n.state !== 'stopping' && n.state !== 'unknown');
   r.button.hidden = Boolean(manual);
 }
 
@@ -278,7 +288,10 @@ $('stop-here').addEventListener('click', onSingleClick(() => control(...(revive 
 
 const NUMBERS = ['none', 'one', 'two'];
 
-/** @type {(nodes: {state: string, ready: boolean}[]) => {needed: number, headline: string, advice: string}} */
+/**
+ * @type {(nodes: {state: string, ready: boolean}[]) => {needed: number, headline: string, advice: string,
+ *   isReady?: boolean}}
+ */
 function majorityOf(nodes) {
   const majority = Math.floor(nodes.length / 2) + 1;
   const up = nodes.filter((n) => n.state === 'running' || n.state === 'starting').length;
@@ -291,22 +304,23 @@ function majorityOf(nodes) {
   const ready = nodes.filter((n) => n.state === 'running' && n.ready).length;
   // A busy node may miss a request for its status. So too few ready nodes prolong an outage, but begin none.
   const isWaiting = outage ? ready < majority : !here && !ready;
-  if (!isWaiting) return { needed, headline: '', advice: '' };
+  if (!isWaiting) return { needed, headline: '', advice: '', isReady: ready >= majority };
   return { needed, headline: 'nodes not ready', advice: 'Enough nodes are up. Records continue as soon as they are ready.' };
 }
 
 function showMajority(nodes) {
-  const { needed, headline, advice } = majorityOf(nodes);
+  const { needed, headline, advice, isReady } = majorityOf(nodes);
   outage = headline;
   const next = nodes.find((n) => n.state === 'stopped') ?? nodes.find((n) => n.state === 'stopping');
   revive = needed ? next?.id : undefined;
   $('majority').hidden = !advice;
   put('majority', advice);
-  put('stop-here', revive ? `Start ${revive} again` : 'Crash the node you are on');
+  const otherwise = outage ? 'Waiting for the nodes…' : 'Crash the node you are on';
+  put('stop-here', revive ? `Start ${revive} again` : otherwise);
   $('stop-here').hidden = Boolean(manual);
-  $('manual').hidden = !manual || !(revive || here);
+  $('manual').hidden = !manual || !(revive || (here && !outage));
   put('command', `${manual} ${revive ? `start ${revive}` : `kill ${here}`}`);
-  $('stop-here').disabled = revive ? next.state !== 'stopped' : !here;
+  allowClicks($('stop-here'), revive ? next.state === 'stopped' : Boolean(here && isReady));
 }
 
 let wereReady = [];
@@ -326,7 +340,7 @@ function showUnknown() {
   outage = '';
   $('majority').hidden = true;
   wereReady = [];
-  $('stop-here').disabled = true;
+  allowClicks($('stop-here'), false);
 }
 
 let asking = false;

@@ -1,5 +1,5 @@
 // The chat's lines. A user's own message is shown at once, pale, until its record arrives from Kafka.
-import { $, element, put } from './dom.js';
+import { $, element, isPrintable, put } from './dom.js';
 
 // This header repeats the message id, which subscribers do not get.
 export const MID = 'chat-line';
@@ -42,7 +42,7 @@ export function chatLine(from, text) {
 // contentOf returns the author and the text of a record, whatever its value is.
 function contentOf(m) {
   const d = m.value;
-  const isMessage = m.kind === 'json' && d !== null && typeof d === 'object' && 'text' in d;
+  const isMessage = m.kind === 'json' && isPrintable(d?.text) && isPrintable(d.from ?? '?');
   return isMessage ? [String(d.from ?? '?'), String(d.text)] : ['?', { text: d, bytes: '(bytes)', null: '(tombstone)' }[m.kind] ?? m.json];
 }
 
@@ -89,7 +89,10 @@ async function showEarlier() {
 
 export function followChat(client, subscription) {
   room = subscription;
-  room.on('live', () => keepEnd(offerEarlier));
+  room.on('live', () => {
+    $('chat').classList.add('loaded'); // Before that, a chat without lines is not known to be empty.
+    keepEnd(offerEarlier);
+  });
   room.on('gap', ({ reason }) => {
     // The messages around a gap would look like neighbours. A search for the last ones that stops has lost none.
     if (!reason.startsWith('last_')) addArrived('Gap', 'messages may be missing here.', 'gap');

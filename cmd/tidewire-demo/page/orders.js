@@ -1,25 +1,29 @@
 // My orders: one list of the client, for the chosen user and filter. The node filters; the page sorts.
-import { $, element, put } from './dom.js';
+import { $, element, isPrintable, put } from './dom.js';
 import { keepField } from './storage.js';
 
 const MOST = 200; // anybody who writes to the topic can add orders
 const states = new Set(['new', 'paid', 'packed', 'sent']);
+const totalOf = (value) => (Number.isFinite(value?.total) ? value.total : undefined);
 const sorts = {
   number: (a, b) => a.subject.localeCompare(b.subject, 'en', { numeric: true }),
-  total: (a, b) => b.value?.total - a.value?.total,
+  total: (a, b) => (totalOf(b.value) ?? -Number.MAX_VALUE) - (totalOf(a.value) ?? -Number.MAX_VALUE),
 };
 
 function line({ subject, value }) {
   const li = element('li', undefined, `order ${states.has(value?.state) ? value.state : ''}`);
-  const total = typeof value?.total === 'number' ? value.total.toFixed(2) : '?';
-  li.append(element('b', `#${subject.split('/').at(-1)}`), element('span', value?.item ?? '?'), element('data', `${total} €`), element('em', value?.state ?? '?'));
+  const [item, state] = [value?.item, value?.state].map((field) => (isPrintable(field) ? field : '?'));
+  const total = totalOf(value)?.toFixed(2) ?? '?';
+  li.append(element('b', `#${subject.split('/').at(-1)}`), element('span', item), element('data', `${total} €`), element('em', state));
   return li;
 }
 
 function status({ records, isLive, asOf, error }, isConnected) {
-  if (error) return error.message;
+  // The text of `unavailable` advises a program, and the client follows that advice by itself.
+  if (error && error.code !== 'unavailable') return error.message;
+  if (isLive && records.size > MOST) return `live: the first ${MOST} of ${records.size}`;
   if (isLive) return records.size > 0 ? 'live' : 'live: no order matches';
-  return asOf === undefined ? 'waiting for a connection…' : `${isConnected ? 'stale' : 'offline'}, as of ${new Date(asOf).toLocaleString()}`;
+  return asOf === undefined ? 'waiting for the nodes…' : `${isConnected ? 'stale' : 'offline'}, as of ${new Date(asOf).toLocaleString()}`;
 }
 
 function show(snapshot, client) {

@@ -32,6 +32,8 @@ func TestBrowser(t *testing.T) {
 	t.Run("unsent messages", func(t *testing.T) { d.run(t, "unsent", nil) })
 	t.Run("publishes of a page that is left", func(t *testing.T) { d.run(t, "leaving", nil) })
 	t.Run("all nodes crashed", func(t *testing.T) { d.run(t, "majority", nil) })
+	t.Run("two nodes crashed", func(t *testing.T) { d.run(t, "twocrashed", nil) })
+	t.Run("offline in the developer tools", func(t *testing.T) { d.run(t, "offlineheader", nil) })
 	t.Run("offline", func(t *testing.T) { d.run(t, "offline", nil) })
 	t.Run("scrolling back", func(t *testing.T) {
 		var records []*kgo.Record
@@ -40,6 +42,21 @@ func TestBrowser(t *testing.T) {
 		}
 		d.produce(t, records...)
 		d.run(t, "scrollback", nil)
+	})
+	t.Run("odd records", func(t *testing.T) {
+		const noText = `{"toString":1,"valueOf":1}`
+		odd := []string{`{"from":{"toString":1},"text":"hi"}`, `{"from":"ben","text":{"a":1}}`, `{"text":null}`, `null`}
+		values := append([]string{`{"from":"anna","text":"before"}`}, odd...)
+		for i := 1; i <= 25; i++ {
+			values = append(values, fmt.Sprintf(`{"from":"anna","text":"later %d"}`, i))
+		}
+		order := fmt.Appendf(nil, `{"item":%s,"total":%[1]s,"state":%[1]s}`, noText)
+		records := []*kgo.Record{{Topic: "orders", Key: []byte("chloe/107"), Value: order}}
+		for _, value := range values {
+			records = append(records, &kgo.Record{Topic: "chat", Key: []byte("general"), Value: []byte(value)})
+		}
+		d.produce(t, records...)
+		d.run(t, "oddrecords", map[string]any{"odd": odd})
 	})
 	t.Run("console under load", func(t *testing.T) {
 		const subscribers = 100
