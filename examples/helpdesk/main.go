@@ -103,7 +103,12 @@ func run(ctx context.Context, port int, pushServices string) error {
 
 	// One origin serves the app, its tokens and the node, as a proxy in production would.
 	routes := http.NewServeMux()
-	routes.Handle("/", http.FileServer(http.Dir(filepath.Join(bin, "helpdesk-app"))))
+	files := http.FileServer(http.Dir(filepath.Join(bin, "helpdesk-app")))
+	routes.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		// Without this header, a browser's HTTP cache may show these files in place of the next app at this address.
+		w.Header().Set("Cache-Control", "no-cache")
+		files.ServeHTTP(w, r)
+	})
 	routes.Handle("/token", backend.Tokens([]byte(secret)))
 	routes.HandleFunc("/push-key", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, publicKey) })
 	routes.Handle("/live/", http.StripPrefix("/live", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.addr})))

@@ -1,37 +1,71 @@
 // Keeps the app's files, so that it starts without a network. Its data are in the client's store.
-const FILES = ['/', '/main.js', '/style.css'];
-const CACHE = 'helpdesk';
+// The copy stands in only while the network or the server fails. Any other answer is shown, also that of another app.
+const SCRIPT = '/main.js'; // The worker recognizes the app's page by this script.
+const FILES = ['/', SCRIPT, '/style.css'];
+const CACHE = 'helpdesk-files'; // The worker recognizes its own script by this name, so give each app another one.
 const WAIT_MS = 3000;
+
+/** @type {Set<string>} These clients got their page from the copy, so their other files must be of that release. */
+const clientsOfCopy = new Set();
 
 self.addEventListener('install', (event) => event.waitUntil(renewCopy()));
 self.addEventListener('activate', (event) => event.waitUntil(self.clients.claim()));
 self.addEventListener('fetch', (event) => {
-  const { origin, pathname } = new URL(event.request.url);
-  if (origin !== location.origin || !FILES.includes(pathname)) return;
-  const copy = async () => (await caches.match(pathname)) ?? fetch(event.request);
-  if (pathname !== '/') return event.respondWith(copy()); // The page has renewed the copy, so both are of one release.
-  const renewal = renewOrGetRefusal(event.request).catch(() => {});
+  const { request } = event;
+  const { origin, pathname } = new URL(request.url);
+  if (origin !== location.origin || request.method !== 'GET') return;
+  const copy = async () => (await caches.match(pathname, { cacheName: CACHE })) ?? fetch(request);
+  if (request.mode !== 'navigate') {
+    if (FILES.includes(pathname) && clientsOfCopy.has(event.clientId)) event.respondWith(copy());
+    return;
+  }
+  const hasUnregistered = unregisterIfReplaced().catch(() => false);
+  event.waitUntil(hasUnregistered);
+  if (pathname !== '/') return;
+  const renewal = renewOrGetOtherPage(request, hasUnregistered).catch(() => {});
   event.waitUntil(renewal); // Files that are too late for this start serve the next.
   // A weak signal lets a request hang, which does not make fetch reject.
   const timeout = new Promise((resolve) => setTimeout(resolve, WAIT_MS));
-  event.respondWith(Promise.race([renewal, timeout]).then((refusal) => refusal ?? copy()));
+  event.respondWith(Promise.race([renewal, timeout]).then((otherPage) => {
+    if (otherPage) return otherPage;
+    clientsOfCopy.add(event.resultingClientId);
+    return copy();
+  }));
 });
+
+/** @type {() => RequestInit} */
+const uncached = () => ({ cache: 'no-cache', signal: AbortSignal.timeout(60_000) });
 
 // addAll stores all files or none. A redirect fails it, because that would store a login page as a script.
 async function renewCopy() {
-  const options = { cache: 'no-cache', redirect: 'error', signal: AbortSignal.timeout(60_000) };
-  await (await caches.open(CACHE)).addAll(FILES.map((file) => new Request(file, options)));
+  const requests = FILES.map((file) => new Request(file, { ...uncached(), redirect: 'error' }));
+  await (await caches.open(CACHE)).addAll(requests);
 }
 
-// The user must see a redirect to a login, or a refusal. For a server's error, such as 502, the copy is better.
-async function renewOrGetRefusal(request) {
-  try {
-    await renewCopy();
-  } catch (error) {
+/**
+ * Resolves to a page that the user must see in place of the copy: a login, a refusal or another app.
+ * @type {(request: Request, hasUnregistered: Promise<boolean>) => Promise<Response | undefined>}
+ */
+async function renewOrGetOtherPage(request, hasUnregistered) {
+  const page = await fetch(request, uncached());
+  if (page.status >= 500) return undefined;
+  const hasScript = page.ok && (await page.clone().text()).includes(`src="${SCRIPT}"`);
+  if (!hasScript || await hasUnregistered) return page;
+  await renewCopy().catch(async (error) => {
     if (error.name === 'QuotaExceededError') await caches.delete(CACHE); // A full disk must not pin an old release.
-    const response = await fetch(request);
-    if (!response.ok && response.status < 500) return response;
-  }
+  });
+  return undefined;
+}
+
+/**
+ * Browsers keep a worker whose script is gone. A redirect or a refusal does not count, because it may be a login's.
+ * @type {() => Promise<boolean>}
+ */
+async function unregisterIfReplaced() {
+  const script = await fetch(location.href, { ...uncached(), redirect: 'error' });
+  const isReplaced = script.ok ? !(await script.text()).includes(CACHE) : [404, 410].includes(script.status);
+  if (isReplaced) await Promise.all([self.registration.unregister(), caches.delete(CACHE)]);
+  return isReplaced;
 }
 
 // The browser starts this worker for a push, also while no tab is open.

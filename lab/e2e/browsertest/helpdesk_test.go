@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidewire/tidewire/internal/child"
 	"github.com/tidewire/tidewire/internal/freeport"
+	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/lab/e2e/nodetest"
 )
 
@@ -49,7 +50,17 @@ func TestHelpdesk(t *testing.T) {
 		}
 	})
 
-	d.run(t, "helpdesk", map[string]any{"log": log, "relays": ports[1:3]})
+	wait.Sparingly(startTime)(t, "the helpdesk", func() bool { return strings.Contains(printed(), "The helpdesk is up") })
+
+	t.Run("agents", func(t *testing.T) { d.run(t, "helpdesk", map[string]any{"log": log, "relays": ports[1:3]}) })
+
+	t.Run("then the tutorial", func(t *testing.T) {
+		secretFile := filepath.Join(t.TempDir(), "jwt-secret")
+		if err := os.WriteFile(secretFile, []byte(jwtSecret), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d.run(t, "helpdeskreplaced", map[string]any{"engine": "chromium", "relay": ports[2], "secretFile": secretFile})
+	})
 
 	// Firefox subscribes at a push service on loopback, and decrypts and shows what it gets from there.
 	t.Run("notifications", func(t *testing.T) {
