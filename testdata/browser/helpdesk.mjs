@@ -1,5 +1,4 @@
 // Anna, Ben and an admin use examples/helpdesk. Each agent has a network that can be taken away.
-import { readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { DATE, underFaults } from './examplelib.mjs';
 import { patiently } from './lib.mjs';
@@ -10,7 +9,6 @@ const SMALL_PHONE = { width: 375, height: 553 };
 
 export async function run(it) {
   const context = await it.browser();
-  await patiently(() => expect(printed(it).includes('The helpdesk is up'), true, 'the helpdesk is up'));
   const admin = await it.page(context, `${it.args.page}?as=admin`);
   await admin.setViewportSize(WINDOW);
   const anna = await Agent.logIn(it, context, 'anna', it.args.relays[0]);
@@ -21,9 +19,11 @@ export async function run(it) {
   await viewers(anna, ben, first, second);
   await bothAssign(it, anna, ben, first);
   await offlineOverAReload(it, anna, ben, second);
-  await createdOffline(anna, ben, second);
+  await firstOpenedOffline(it, ben);
+  await createdOffline(it, anna, ben, second);
   await removedAndAdded(it, anna, ben, admin, first, second);
   await moved(it, anna, ben, admin, second);
+  await movedBack(ben, admin, second);
   await doubleClick(admin);
   await fourOffline(it, anna, ben);
   await onASmallPhone(it, anna, first);
@@ -35,6 +35,7 @@ export async function run(it) {
   await sessionEnded(it, ben, first);
   await logOut(it, anna, first);
   await outOfDate(it, await it.page(context));
+  await oddRows(it, await it.page(await it.browser()), first);
 }
 
 // The queue is in the order of the values, over its pages. Returns the most urgent tickets that nobody has.
@@ -144,8 +145,20 @@ async function offlineOverAReload(it, anna, ben, ticket) {
   expect(await ben.notices(), [], 'answers after another reload');
 }
 
+// A ticket that the device has only in its queue opens with what the queue knows.
+async function firstOpenedOffline(it, ben) {
+  await ben.goOffline();
+  const row = ben.page.locator('.queue a').nth(20);
+  await row.click();
+  await eventually('the title', () => ben.texts('.ticket h2'), [await row.locator('b').textContent()]);
+  expect(await ben.texts('.ticket .stale'), ['The thread is not loaded yet.'], 'the thread');
+  await it.shot(ben.page, 'helpdesk-first-opened');
+  await ben.goOnline();
+  await eventually('the thread', () => ben.texts('.ticket .stale'), []);
+}
+
 // The rule refuses a comment until its ticket exists.
-async function createdOffline(anna, ben, openAfterwards) {
+async function createdOffline(it, anna, ben, openAfterwards) {
   const [title, text] = ['A ticket from a tunnel', 'Its first comment.'];
   await ben.goOffline();
   await ben.page.getByLabel('New ticket').fill(title);
@@ -154,7 +167,12 @@ async function createdOffline(anna, ben, openAfterwards) {
   await ben.comment(text);
   await eventually('the requests are stored', () => ben.hasStored(text), true);
   await ben.page.reload();
-  await eventually('the requests after the reload', () => ben.texts('.state'), ['queued', 'queued']);
+  await eventually('the requests after the reload', () => ben.texts('.ticket .state'), ['queued', 'queued']);
+  await ben.page.locator('.queue a').first().click();
+  expect(await ben.texts('.unsent :is(b, .state)'), [title, 'queued'], 'the new ticket while another is open');
+  await it.shot(ben.page, 'helpdesk-unsent');
+  await ben.page.locator('.unsent a').click();
+  await eventually('the draft again', () => ben.texts('.ticket h2'), [title]);
 
   await ben.goOnline();
   const { hash } = new URL(ben.page.url());
@@ -209,6 +227,19 @@ async function moved(it, anna, ben, admin, ticket) {
   await eventually('her thread goes on', async () => (await anna.thread()).at(-1), 'Now with us.');
   await it.shots(anna.page, 'helpdesk-moved');
   await anna.press('billing');
+}
+
+// Ben still has the ticket open. His client's own next attempt would outlast the test, because of the random backoff.
+async function movedBack(ben, admin, ticket) {
+  const random = await ben.page.evaluateHandle(() => Math.random);
+  await ben.page.evaluate(() => { Math.random = () => 1e4; });
+  const refusals = () => ben.received.split('"code":"forbidden"').length;
+  const before = refusals();
+  await eventually('further refusals', () => refusals() >= before + 2, true);
+  const row = admin.getByRole('listitem').filter({ hasText: `#${ticket} ` });
+  await row.getByRole('button', { name: 'Move to billing' }).click();
+  await eventually('the thread is back', async () => (await ben.thread()).at(-1), 'Now with us.');
+  await ben.page.evaluate((original) => { Math.random = original; }, random);
 }
 
 // The first click moves a ticket, and the next ticket's button is then under the pointer.
@@ -430,6 +461,23 @@ async function outOfDate(it, page) {
   await page.getByRole('button', { name: 'Waiting for a connection…' }).waitFor();
 }
 
+// Each field that the page shows is an object that has no text, and each value of presence is null.
+async function oddRows(it, page, ticket) {
+  const odd = { toString: 1, valueOf: 1 };
+  const fields = ['title', 'customer', 'priority', 'due', 'assignee', 'author', 'text', 'created'];
+  await page.routeWebSocket(/./, (socket) => socket.connectToServer().onMessage((frame) => {
+    const m = JSON.parse(frame);
+    if (m.data && m.subject.startsWith('/presence/')) m.data = null;
+    else if (m.data) for (const name of fields) m.data[name] = odd;
+    socket.send(JSON.stringify(m));
+  }));
+  await page.goto(`${it.args.page}?as=chloe#${ticket}`);
+  for (const selector of ['.queue b', '.ticket h2', '.thread p']) {
+    await eventually(selector, () => page.locator(selector).first().textContent(), JSON.stringify(odd));
+  }
+  await page.locator('.tabs .people').first().waitFor();
+}
+
 class Agent {
   received = ''; // all frames from the node
 
@@ -519,8 +567,6 @@ class Agent {
     }, text);
   }
 }
-
-const printed = (it) => readFileSync(it.args.log, 'utf8');
 
 function expect(got, want, what) {
   if (!isDeepStrictEqual(got, want)) throw new Error(`${what}: got ${JSON.stringify(got)}, want ${JSON.stringify(want)}`);

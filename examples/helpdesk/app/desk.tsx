@@ -7,7 +7,7 @@ import { k, me } from './client';
 import { ListState } from './liststate';
 import { People, useHere, usePeople } from './presence';
 import { Queue } from './queue';
-import type { Member } from './rows';
+import { textOf, type Member } from './rows';
 import { NewTicket, TicketPane } from './ticket';
 
 export function Desk() {
@@ -33,7 +33,7 @@ export function Desk() {
       </section>
       <section className="card ticket" aria-label="Ticket">
         <a className="back" href="#">‹ Queue</a>
-        {open ? <TicketPane key={open} id={open} /> : <p className="empty">Choose a ticket.</p>}
+        {open ? <TicketPane key={open} id={open} team={team} /> : <p className="empty">Choose a ticket.</p>}
       </section>
     </main>
   );
@@ -43,7 +43,7 @@ export function Desk() {
 function useTeams() {
   const members = useList<Member>(k, `${subject('members', me)}/*`);
   const { rows } = members;
-  const teams = useMemo(() => rows.map((row) => row.value.team), [rows]);
+  const teams = useMemo(() => rows.map((row) => textOf(row.value?.team)).filter(Boolean), [rows]);
   const before = useRef(teams);
   useEffect(() => {
     // A refusal deletes the lists that are open. Those that were open earlier are on the device too.

@@ -3,7 +3,7 @@ import { useEffect, type ReactNode } from 'react';
 import type { RequestOptions, TidewireError } from 'tidewire';
 import { useRefused } from 'tidewire/react';
 import { k } from './client';
-import { describe, isRequest, type Answer, type Command } from './rows';
+import { describe, isRequest, textOf, type Answer, type Command } from './rows';
 import { save, useSaved } from './saved';
 
 const CONFIRMATION_MS = 6000;
@@ -16,8 +16,9 @@ interface Notice extends Answer, About {
 }
 
 /** Saves an answer, because the client gives a reply to one tab only, and does not keep it. */
-export function show(answer: Answer, id: string = crypto.randomUUID(), about?: About) {
-  if (answer.done ?? answer.refused) save(`notice/${id}`, { ...answer, ...(answer.refused && about), at: Date.now() });
+export function show(answer: Answer | null, id: string = crypto.randomUUID(), about?: About) {
+  const [done, refused] = [textOf(answer?.done), textOf(answer?.refused)];
+  if (done || refused) save(`notice/${id}`, { done, refused, ...(refused && about), at: Date.now() });
 }
 
 /** Shows why a request has failed, unless `k.refused` has it. */

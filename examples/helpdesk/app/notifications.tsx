@@ -34,7 +34,7 @@ export function NotifyMe() {
   // Only Apple's browsers have standalone.
   if (!('PushManager' in window)) return 'standalone' in navigator && !navigator.standalone && <small>For notifications, add this page to the Home Screen</small>;
   if (asOf === undefined) return null;
-  if (endpoint && rows.some((row) => row.value.endpoint === endpoint)) return <small>Notifications are on</small>;
+  if (endpoint && rows.some((row) => row.value?.endpoint === endpoint)) return <small>Notifications are on</small>;
   return <button onClick={() => void register().catch((error: Error) => show({ refused: `No notifications: ${error.message}` }))}>Notify me</button>;
 }
 

@@ -24,7 +24,8 @@ export function usePeople(team: string) {
   };
   return {
     online: others(rows),
-    viewing: (ticket: number) => others(rows.filter((hold) => hold.value.viewing === ticket)),
+    // Any member can hold any value, also null.
+    viewing: (ticket: number) => others(rows.filter((hold) => hold.value?.viewing === ticket)),
   };
 }
 

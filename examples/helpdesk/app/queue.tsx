@@ -3,7 +3,8 @@ import { useTransition, type ReactNode } from 'react';
 import { useList } from 'tidewire/react';
 import { k } from './client';
 import { ListState } from './liststate';
-import type { Ticket } from './rows';
+import { State, useNewTickets } from './requests';
+import { ticketOf, type Ticket } from './rows';
 
 interface Props {
   team: string;
@@ -13,15 +14,34 @@ interface Props {
   children: (ticket: Ticket) => ReactNode;
 }
 
-export function Queue({ team, open, children }: Props) {
+/** All components that ask for a team's queue share one list, with the pages that it has loaded. */
+export function useQueue(team: string) {
   const { rows, hasMore, more, error, isLive, asOf } = useList<Ticket>(k, `/queue/${team}/*`, { limit: 30 });
+  return { tickets: rows.map(ticketOf), hasMore, more, error, isLive, asOf };
+}
+
+export function Queue({ team, open, children }: Props) {
+  const { tickets, hasMore, more, error, isLive, asOf } = useQueue(team);
+  // A new ticket's row may come before the reply to its request, and must not be shown twice then.
+  const unsent = useNewTickets(team).filter(({ value }) => !tickets.some((ticket) => ticket.id === value.id));
   const [isLoading, load] = useTransition();
   const loading = isLive ? 'Loading…' : 'Waiting for a connection…';
   return (
     <div className="scroll">
       <ListState name="The queue" of={{ error, isLive, asOf }} />
+      <ol className="unsent" aria-label="Not created yet" hidden={!unsent.length}>
+        {unsent.map((request) => (
+          <li key={request.mid} aria-current={request.value.id === open}>
+            <a href={`#${request.value.id}`}>
+              <b>{request.value.text}</b>
+              <small>#{request.value.id} · not created yet</small>
+            </a>
+            <State of={request} />
+          </li>
+        ))}
+      </ol>
       <ol className="queue" aria-label={`Queue of ${team}`}>
-        {rows.map(({ value: ticket }) => (
+        {tickets.map((ticket) => (
           // A ticket gets another subject when it moves in the list, so its id is the key.
           <li key={ticket.id} aria-current={ticket.id === open}>
             <Priority of={ticket} />

@@ -44,6 +44,12 @@ export function useCreating(id: number): Pending<Command> | undefined {
   return usePending<Command>(k).filter(isRequest).find(({ value }) => value.do === 'create' && value.id === id);
 }
 
+/** Returns the requests that create tickets of a team, while they have no answer. */
+export function useNewTickets(team: string) {
+  type Create = Extract<Command, { do: 'create' }>;
+  return usePending<Create>(k).filter((request) => request.subject === subject('commands', `new/${team}`));
+}
+
 /** Shows `saving` until a request would survive a reload, `queued` until the cluster has it, and then `sent`. */
 export function State({ of: { state, isStored } }: { of: Pending }) {
   const shown = state === 'queued' && !isStored ? 'saving' : state;

@@ -19,6 +19,38 @@ export interface Comment {
   mid?: string;
 }
 
+/** Returns a field as text. Any producer can write another type than the table's, and React throws for an object. */
+export function textOf(field: unknown): string {
+  if (field === undefined || field === null) return '';
+  return typeof field === 'string' ? field : JSON.stringify(field);
+}
+
+const numberOf = (field: unknown): number => Number(textOf(field)) || 0;
+
+/** Returns a ticket whose fields have their types, whatever its row has. */
+export function ticketOf({ value }: { value: Ticket | null }): Ticket {
+  return {
+    id: numberOf(value?.id),
+    team: textOf(value?.team),
+    title: textOf(value?.title),
+    customer: textOf(value?.customer),
+    priority: numberOf(value?.priority),
+    due: textOf(value?.due),
+    assignee: textOf(value?.assignee),
+  };
+}
+
+/** Returns a comment whose fields have their types, whatever its row has. */
+export function commentOf({ value }: { value: Comment | null }): Comment {
+  return {
+    id: numberOf(value?.id),
+    author: textOf(value?.author),
+    text: textOf(value?.text),
+    created: textOf(value?.created),
+    mid: value?.mid,
+  };
+}
+
 export interface Member {
   user: string;
   team: string;

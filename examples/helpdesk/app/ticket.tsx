@@ -1,5 +1,5 @@
 // One ticket with its thread. Both go by themselves when the ticket leaves the user's teams.
-import { useState, type ReactNode } from 'react';
+import { useEffect, useState, type ReactNode } from 'react';
 import type { Pending } from 'tidewire';
 import { useList } from 'tidewire/react';
 import { Avatar } from './avatar';
@@ -8,11 +8,14 @@ import { TextForm } from './form';
 import { ListState } from './liststate';
 import { useReceipt } from './notifications';
 import { People, usePeople } from './presence';
-import { Facts, Priority } from './queue';
+import { Facts, Priority, useQueue } from './queue';
 import { ask, State, useCreating, useWaiting } from './requests';
-import { dateAndTime, type Command, type Comment, type Ticket } from './rows';
+import { commentOf, dateAndTime, ticketOf, type Command, type Comment, type Ticket } from './rows';
 
-export function TicketPane({ id }: { id: number }) {
+const RETRY_MS = 1000;
+
+/** `team` is the team whose queue is shown, if the user has one. */
+export function TicketPane({ id, team }: { id: number; team?: string }) {
   const creating = useCreating(id);
   // Comments need `after` even when the reply has come, because the ticket's row may reach the node later.
   const [after, setAfter] = useState<string>();
@@ -21,7 +24,8 @@ export function TicketPane({ id }: { id: number }) {
   // The form is outside the part that changes, so that it keeps the focus when the ticket is created.
   return (
     <>
-      {creating ? <Draft id={id} creating={creating} /> : <Existing id={id} />}
+      {creating && <Draft id={id} creating={creating} />}
+      {!creating && (team ? <BesideQueue id={id} team={team} /> : <Existing id={id} />)}
       <TextForm name={String(id)} label="Comment" placeholder="Write a comment" limit={2000} button="Send" onSend={comment} />
     </>
   );
@@ -51,19 +55,29 @@ function Draft({ id, creating }: { id: number; creating: Pending<Command> }) {
   );
 }
 
-function Existing({ id }: { id: number }) {
+// The queue may have a ticket whose own list is not loaded yet, or was refused before the ticket came back.
+function BesideQueue({ id, team }: { id: number; team: string }) {
+  const { tickets, isLive } = useQueue(team);
+  const queued = tickets.find((ticket) => ticket.id === id);
+  return <Existing id={id} queued={queued} isAllowed={isLive && !!queued} />;
+}
+
+function Existing({ id, queued, isAllowed }: { id: number; queued?: Ticket; isAllowed?: boolean }) {
   const { rows, error } = useList<Ticket>(k, `/tickets/${id}`);
   const thread = useList<Comment>(k, `/thread/${id}/*`);
-  const comments = thread.rows.map((row) => row.value);
+  const comments = thread.rows.map(commentOf);
   // A comment's row may come before the reply to its request, and must not be shown twice then.
   const waiting = useWaiting(id).filter(({ mid }) => !comments.some((comment) => comment.mid === mid));
-  const ticket = rows[0]?.value;
+  const isRefused = error?.code === 'forbidden' || thread.error?.code === 'forbidden';
+  useRetries(isRefused && !!isAllowed);
+  const standIn = isRefused ? undefined : queued;
+  const ticket = rows[0] ? ticketOf(rows[0]) : standIn;
   useReceipt(id, ticket && comments.at(-1)?.id);
-  if (!ticket && error?.code === 'forbidden') return <p className="empty forbidden">#{id} is not in your teams.</p>;
+  if (!ticket && isRefused && !isAllowed) return <p className="empty forbidden">#{id} is not in your teams.</p>;
   if (!ticket) {
     return (
       <>
-        <p className="empty">{error?.message ?? `Waiting for #${id}…`}</p>
+        <p className="empty">{(!isRefused && error?.message) || `Waiting for #${id}…`}</p>
         <Thread comments={[]} waiting={waiting} />
       </>
     );
@@ -83,6 +97,15 @@ function Existing({ id }: { id: number }) {
       <Thread comments={comments} waiting={waiting} />
     </>
   );
+}
+
+// Refused lists would ask again within 30 seconds. One call is too few, because the queue can be ahead of the rules.
+function useRetries(isWanted: boolean) {
+  useEffect(() => {
+    if (!isWanted) return;
+    const timer = setInterval(() => k.resume(), RETRY_MS);
+    return () => clearInterval(timer);
+  }, [isWanted]);
 }
 
 function Thread({ comments, waiting }: { comments: Comment[]; waiting: Pending<Command>[] }) {

@@ -52,7 +52,7 @@ func TestHelpdesk(t *testing.T) {
 
 	wait.Sparingly(startTime)(t, "the helpdesk", func() bool { return strings.Contains(printed(), "The helpdesk is up") })
 
-	t.Run("agents", func(t *testing.T) { d.run(t, "helpdesk", map[string]any{"log": log, "relays": ports[1:3]}) })
+	t.Run("agents", func(t *testing.T) { d.run(t, "helpdesk", map[string]any{"relays": ports[1:3]}) })
 
 	t.Run("then the tutorial", func(t *testing.T) {
 		secretFile := filepath.Join(t.TempDir(), "jwt-secret")
