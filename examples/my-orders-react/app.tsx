@@ -1,18 +1,20 @@
 import { StrictMode, useEffect, useState, useSyncExternalStore, useTransition, type MouseEvent } from 'react';
 import { createRoot } from 'react-dom/client';
-import { filter, subject, type Message, type Tidewire } from 'tidewire';
+import { subject, type Tidewire } from 'tidewire';
 import { useList, usePending } from 'tidewire/react';
 import { cancel, nameOf, Refusals, requestSubject } from './cancellations';
 import { client, hasSessionEnded, login } from './client';
 import { LogIn, logOut } from './login';
-
-interface Order { item: string; state: string; placed?: string }
+import { orderOf, type Order } from './order';
 
 function Orders({ k, user, isConnected }: { k: Tidewire; user: string; isConnected: boolean }) {
   const [search, setSearch] = useState('');
   const [problem, setProblem] = useState('');
   useEffect(() => k.on('error', ({ code, message }) => code === 'storage' && setProblem(message)), [k]);
-  const list = useList<Order>(k, `${subject('orders', user)}/*`, { filter: filter({ item: { startsWith: search } }), order: '-key', limit: 5 });
+  // A node's filter cannot ignore case. One user has few orders, so a search loads them all and compares them here.
+  const start = search.trim().toLowerCase();
+  const list = useList(k, `${subject('my-orders', user)}/*`, { limit: start ? undefined : 5 });
+  const orders = list.rows.map(orderOf).filter(({ item }) => item.trim().toLowerCase().startsWith(start));
   const [isLoadingMore, load] = useTransition();
   const loading = isConnected ? 'loading' : 'waiting for a connection';
   const notLive = list.asOf
@@ -26,26 +28,28 @@ function Orders({ k, user, isConnected }: { k: Tidewire; user: string; isConnect
       <Refusals k={k} />
       <input type="search" aria-label="Item" placeholder="Item" value={search} onChange={(event) => setSearch(event.target.value)} />
       <ul aria-busy={list.isPrevious}>
-        {list.rows.map((order) => <Row key={`${order.subject} ${order.value.placed}`} k={k} order={order} />)}
+        {orders.map((order) => <Row key={`${order.key} ${order.placed}`} k={k} order={order} />)}
       </ul>
-      {list.isLive && !list.rows.length && <p>{search ? 'No order matches.' : 'No orders.'}</p>}
+      {list.isLive && !orders.length && <p>{start ? 'No order matches.' : 'No orders.'}</p>}
+      {!list.isLive && start && <p>Only the orders on this device were searched.</p>}
       {list.hasMore && <button id="more" onClick={() => load(list.more)}>{isLoadingMore ? `${loading}…` : 'More'}</button>}
     </>
   );
 }
 
-function Row({ k, order: { subject, value } }: { k: Tidewire; order: Message<Order> }) {
-  const request = usePending(k).find((one) => one.subject === requestSubject(subject));
+function Row({ k, order }: { k: Tidewire; order: Order }) {
+  const subject = requestSubject(order);
+  const request = usePending(k).find((one) => one.subject === subject);
   const [isAccepted, setAccepted] = useState(false); // The shop's reply may come before its row.
-  const state = isAccepted ? 'cancelled' : value.state;
+  const state = isAccepted ? 'cancelled' : order.state;
   const isOpen = state !== 'cancelled' && state !== 'sent';
   // A refusal moves the list, so the second click of a double click could hit another order.
   const onCancel = async ({ detail }: MouseEvent) => {
-    if (detail < 2 && await cancel(k, subject, value)) setAccepted(true);
+    if (detail < 2 && await cancel(k, order)) setAccepted(true);
   };
   return (
     <li className={request && 'unsaved'}>
-      <span>{nameOf(subject, value)}: {state}</span>{' '}
+      <span>{nameOf(subject, order)}: {state}</span>{' '}
       {/* A request survives a reload only once it is stored. */}
       {request && <small>cancellation {request.state === 'queued' && !request.isStored ? 'saving' : request.state}</small>}
       {!request && isOpen && <button onClick={onCancel}>Cancel</button>}

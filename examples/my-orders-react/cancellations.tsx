@@ -3,28 +3,29 @@ import { useSyncExternalStore } from 'react';
 import type { Message, Reply, Tidewire, TidewireError } from 'tidewire';
 import { useRefused } from 'tidewire/react';
 import { client, login } from './client';
+import { textOf, type Order } from './order';
 
-/** The shop reuses keys, so `placed` says which order is meant. */
 export interface Cancellation { do: 'cancel'; item: string; placed?: string }
 
 const DAY_MS = 86_400_000; // A cancellation that has waited for longer expires.
 
-export const requestSubject = (order: string) => order.replace('/orders/', '/order-requests/');
+export const requestSubject = ({ key }: Order) => `/order-requests/${key}`;
 
-/** Names an order by its own subject or that of its request. Two orders can have the same item. */
+/** Names an order by the subject of its request. Two orders can have the same item. */
 export const nameOf = (subject: string, { item }: { item: string }) => `#${subject.split('/').at(-1)} ${item}`;
 
 /** Resolves to whether the shop has cancelled the order. */
-export async function cancel(k: Tidewire, order: string, { item, placed }: Omit<Cancellation, 'do'>): Promise<boolean> {
+export async function cancel(k: Tidewire, order: Order): Promise<boolean> {
+  const { item, placed } = order;
   const subject = requestSubject(order);
   if (k.pending.some((request) => request.subject === subject)) return false;
-  const name = nameOf(order, { item });
+  const name = nameOf(subject, order);
   // A retry keeps the message id of the failed attempt, which may have reached the shop.
   const mid = k.refused.find((request) => request.subject === subject && request.value.placed === placed)?.mid;
   try {
     const reply = await k.request(subject, { do: 'cancel', item, placed }, { mid, expiresMs: DAY_MS });
     keepRefusal(name, reply);
-    return !reply.value.refused;
+    return !reply.value?.refused;
   } catch (thrown) {
     const error = thrown as TidewireError;
     if (!k.refused.some((request) => request.mid === error.mid)) save(`refused/${error.mid}`, `${name} was not cancelled: ${error.message}`);
@@ -34,7 +35,7 @@ export async function cancel(k: Tidewire, order: string, { item, placed }: Omit<
 
 // The client gives a reply to one tab only, and does not keep it. So refusals go into localStorage.
 function keepRefusal(name: string, { subject, value }: Message<{ refused?: string }>) {
-  if (value.refused) save(`refused/${subject}`, `${name} was not cancelled: ${value.refused}`);
+  if (value?.refused) save(`refused/${subject}`, `${name} was not cancelled: ${textOf(value.refused)}`);
 }
 client?.on('reply', ({ request, reply }: Reply) => reply && keepRefusal(nameOf(request.subject, request.value), reply));
 

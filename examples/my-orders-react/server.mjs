@@ -19,7 +19,7 @@ const part = (value) => Buffer.from(JSON.stringify(value)).toString('base64url')
 function token(user) {
   const now = Math.floor(Date.now() / 1000);
   // Only the shop writes orders. A customer may ask it to cancel one, and read its replies.
-  const tidewire = { sub: ['/orders/${sub}/*', '/order-replies/${sub}/*'], pub: ['/order-requests/${sub}/*'] };
+  const tidewire = { sub: ['/my-orders/${sub}/*', '/order-replies/${sub}/*'], pub: ['/order-requests/${sub}/*'] };
   const text = `${part({ alg: 'HS256' })}.${part({ sub: user, iat: now, exp: now + 3600, tidewire })}`;
   return `${text}.${createHmac('sha256', secret).update(text).digest('base64url')}`;
 }

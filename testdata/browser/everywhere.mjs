@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { device } from './device.mjs';
 import { engine, until } from './engines.mjs';
 import { DATE, setForeignCookies, underFaults } from './examplelib.mjs';
+import { underOtherApps } from './otherapps.mjs';
 import { relay } from './relay.mjs';
 
 export async function run(it) {
@@ -13,9 +14,12 @@ export async function run(it) {
   await cutEvents(it, browser);
   await streamOfTheDocs(it, browser);
   await device(it, browser);
+  network.down();
+  await underOtherApps(browser, network);
 }
 
-// The user has the orders 10 to 21. Number 12 is a "lamp, red", the others are books.
+// The user has the orders 10 to 21. Number 12 is a "lamp, red", the others are books. Number 3 is a "Tent", and number 2
+// has no fields that are text.
 async function myOrders(it, { goto, run, shot }, page) {
   const { engine: user, ports } = it.args;
   const node = await relay(it, ports.node, it.args.node);
@@ -56,6 +60,7 @@ async function myOrders(it, { goto, run, shot }, page) {
     await until('the second tab', () => run(() => !!frames[0].document.querySelector('li')));
   };
   const orders = Array.from({ length: 12 }, (_, i) => `#${21 - i} ${i === 9 ? 'lamp, red' : `book ${21 - i}`}: new`);
+  orders.push('#3 Tent: new', '#2 {"toString":1}: ?');
 
   await goto(page.url);
   await until('the login', () => run(() => !!document.querySelector('form') && !!navigator.serviceWorker.controller));
@@ -97,6 +102,10 @@ async function myOrders(it, { goto, run, shot }, page) {
   it.check(!await run(() => window.isOld), 'the page was not loaded again');
   it.check(DATE.test(await run(() => document.querySelector('[role=status]').textContent)), 'the age of the list has no date');
   await shot('my-orders-offline');
+  await type('lamp');
+  await shows('offline', ['#12 lamp, red: new']);
+  await says('Only the orders on this device were searched.');
+  await shot('my-orders-offline-search');
   await underFaults(page, async (fault) => {
     await goto(`${page.url}/?${encodeURIComponent(fault)}`);
     await shows('offline', orders.slice(0, 10));
@@ -114,6 +123,12 @@ async function myOrders(it, { goto, run, shot }, page) {
   await shows('live', orders.slice(0, 10));
   await until('the second tab to have it', () => run(() => frames[0].document.body.textContent.includes('book 20: cancelled')));
   await click('#more');
+  await shows('live', orders);
+  for (const [text, row] of [['Lamp', orders[9]], ['tent', orders[12]], ['lamp ', orders[9]]]) {
+    await type(text);
+    await shows('live', [row]);
+  }
+  await type('');
   await shows('live', orders);
 
   // A cancellation that was made long ago is handed back.

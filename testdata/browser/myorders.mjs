@@ -12,10 +12,11 @@ export async function run(it) {
     await page.getByLabel('Name').fill(user);
     await page.getByRole('button', { name: 'Log in' }).click();
     await it.until(`the orders of ${user}`, page, () => document.querySelectorAll('#orders li').length > 0);
-    return (await page.locator('#orders li').allTextContents()).sort();
+    return page.locator('#orders li').allTextContents();
   };
-  const [lamp, book, ...more] = await logIn('anna');
+  const [lamp, book, odd, ...more] = await logIn('anna');
   it.check(book === '#2 book: paid' && /^#1 lamp: /.test(lamp) && !more.length, `anna sees ${[book, lamp, ...more]}`);
+  it.check(odd === '#10 {"toString":1}: ?', `the last order is ${odd}`);
   await it.until('a change', page, (before) => [...document.querySelectorAll('#orders li')].every((li) => li.textContent !== before), lamp);
   await it.shots(page, 'my-orders');
 

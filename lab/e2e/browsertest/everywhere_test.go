@@ -36,6 +36,9 @@ func TestInEveryEngine(t *testing.T) {
 			}
 			producer.Produce(&kafkatest.Record{Topic: "orders", Key: fmt.Appendf(nil, "%s/%d", user, i), Value: fmt.Appendf(nil, `{"item":%q,"state":"new"}`, item)})
 		}
+		producer.Produce(
+			&kafkatest.Record{Topic: "orders", Key: []byte(user + "/3"), Value: []byte(`{"item":"Tent","state":"new"}`)},
+			&kafkatest.Record{Topic: "orders", Key: []byte(user + "/2"), Value: []byte(`{"item":{"toString":1}}`)})
 	}
 	guarded := startNodeOfReadme(t, d.Kafka, app)
 	// The scenario calls this to have the shop send an order while the app is offline.
@@ -147,7 +150,7 @@ func installApp(t *testing.T) (dir string) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{"app.tsx", "cancellations.tsx", "client.tsx", "login.tsx", "index.html", "server.mjs", "tsconfig.json", "worker.js"} {
+	for _, name := range []string{"app.tsx", "cancellations.tsx", "client.tsx", "login.tsx", "order.tsx", "index.html", "server.mjs", "tsconfig.json", "worker.js"} {
 		text, err := os.ReadFile(root + "examples/my-orders-react/" + name)
 		must(err)
 		must(os.WriteFile(filepath.Join(dir, name), text, 0o600))

@@ -45,7 +45,8 @@ func TestMyOrders(t *testing.T) {
 		return &kgo.Record{Topic: "my-orders", Key: []byte(key), Value: fmt.Appendf(nil, `{"item":%q,"state":%q}`, item, state)}
 	}
 	d.produce(t, order("anna/1", "lamp", "new"), order("anna/2", "book", "new"), order("anna/3", "tent", "new"), order("ben/4", "<b>chair", "new"),
-		order("anna/2", "book", "paid"), &kgo.Record{Topic: "my-orders", Key: []byte("anna/3")})
+		order("anna/2", "book", "paid"), &kgo.Record{Topic: "my-orders", Key: []byte("anna/3")},
+		&kgo.Record{Topic: "my-orders", Key: []byte("anna/10"), Value: []byte(`{"item":{"toString":1}}`)})
 
 	users := []string{userids.Auth0, userids.Entra, userids.Keycloak, userids.SAML}
 
