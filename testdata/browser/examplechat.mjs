@@ -43,5 +43,13 @@ export async function chat(it, context, address, name) {
   await page.locator('ol li', { hasText: text }).waitFor();
   await it.until('nothing to be unsent', page, () => !document.querySelector('#unsent li'));
   it.check(mids.length >= 2 && new Set(mids).size === 1, `${name}: the attempts have the message ids ${mids}`);
+  await oddMessage(it, page);
   await page.close();
+}
+
+/** @type {(it: import('./lib.mjs').It, page: import('playwright-core').Page) => Promise<void>} */
+async function oddMessage(it, page) {
+  const body = JSON.stringify({ text: { toString: 1 }, id: crypto.randomUUID() });
+  await fetch(`http://${it.args.clients[0]}/publish?subject=/chat/examples`, { method: 'POST', body });
+  await page.locator('ol li', { hasText: body }).waitFor();
 }

@@ -35,7 +35,7 @@ function Chat() {
     <main>
       <h1>Chat</h1>
       <p role="status">{error ? error.message : state}{gap && `; messages are missing: ${gap.reason}`}</p>
-      <ol>{messages.map((m) => <li key={m.position.join()}>{m.value?.text ?? JSON.stringify(m.value)}</li>)}</ol>
+      <ol>{messages.map((m) => <li key={m.position.join()}>{typeof m.value?.text === 'string' ? m.value.text : JSON.stringify(m.value)}</li>)}</ol>
       <form onSubmit={send}>
         <input aria-label="message" value={text} onChange={(e) => setText(e.target.value)} required maxLength={200} /> <button>send</button>
       </form>
@@ -58,7 +58,7 @@ const LAST = { history: 1, keep: 1 };
 // Every part of a page subscribes by itself: all share one connection, and one subscription on the server.
 function Price({ symbol }) {
   const { messages: [quote], state, error } = useSubscription(client, `/prices/${symbol}`, LAST);
-  return <li data-state={state} data-n={quote?.value.n}>{symbol} {quote?.value.bid} {error?.message ?? (state !== 'live' && state)}</li>;
+  return <li data-state={state} data-n={JSON.stringify(quote?.value?.n)}>{symbol} {JSON.stringify(quote?.value?.bid)} {error?.message ?? (state !== 'live' && state)}</li>;
 }
 
 function Prices() {
