@@ -18,8 +18,8 @@ export async function run(it) {
   await underOtherApps(browser, network);
 }
 
-// The user has the orders 10 to 21. Number 12 is a "lamp, red", the others are books. Number 3 is a "Tent", and number 2
-// has no fields that are text.
+// The user has the orders 10 to 21. Number 12 is a "lamp, red", the others are books. Number 3 is a "Tent", and
+// number 2 has no fields that are text.
 async function myOrders(it, { goto, run, shot }, page) {
   const { engine: user, ports } = it.args;
   const node = await relay(it, ports.node, it.args.node);

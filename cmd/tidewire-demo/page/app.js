@@ -334,7 +334,7 @@ function reconnectToNew(nodes) {
 
 // showUnknown replaces the last status, which would show running nodes after the demo has ended.
 function showUnknown() {
-  logEvent(NO_DEMO);
+  logEvent(isOffline() ? 'the browser is offline' : NO_DEMO);
   for (const id of rows.nodes.keys()) showNode({ id, state: 'unknown' });
   for (const kind of ['groups', 'partitions']) table(kind, []);
   outage = '';

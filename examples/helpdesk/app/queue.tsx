@@ -29,12 +29,12 @@ export function Queue({ team, open, children }: Props) {
   return (
     <div className="scroll">
       <ListState name="The queue" of={{ error, isLive, asOf }} />
-      <ol className="unsent" aria-label="Not created yet" hidden={!unsent.length}>
+      <ol className="unsent" aria-label="Not confirmed yet" hidden={!unsent.length}>
         {unsent.map((request) => (
           <li key={request.mid} aria-current={request.value.id === open}>
             <a href={`#${request.value.id}`}>
               <b>{request.value.text}</b>
-              <small>#{request.value.id} · not created yet</small>
+              <small>#{request.value.id} · not confirmed yet</small>
             </a>
             <State of={request} />
           </li>
