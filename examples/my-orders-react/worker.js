@@ -2,7 +2,8 @@
 // The copy stands in only while the network or the server fails. Any other answer is shown, also that of another app.
 const SCRIPT = '/app.js'; // The worker recognizes the app's page by this script.
 const FILES = ['/', SCRIPT];
-const CACHE = 'my-orders-files'; // The worker recognizes its own script by this name, so give each app another one.
+const CACHE = 'app';
+const MARK = 'worker of my-orders'; // The worker recognizes its own script by this text, so give each app another one.
 const WAIT_MS = 3000;
 
 /** @type {Set<string>} These clients got their page from the copy, so their other files must be of that release. */
@@ -16,7 +17,9 @@ self.addEventListener('fetch', (event) => {
   if (origin !== location.origin || request.method !== 'GET') return;
   const copy = async () => (await caches.match(pathname, { cacheName: CACHE })) ?? fetch(request);
   if (request.mode !== 'navigate') {
-    if (FILES.includes(pathname) && clientsOfCopy.has(event.clientId)) event.respondWith(copy());
+    if (!FILES.includes(pathname)) return;
+    // Other clients may need the copy too, because a worker that the browser has restarted has an empty set.
+    event.respondWith(clientsOfCopy.has(event.clientId) ? copy() : fetch(request).catch(copy));
     return;
   }
   const hasUnregistered = unregisterIfReplaced().catch(() => false);
@@ -51,10 +54,24 @@ async function renewOrGetOtherPage(request, hasUnregistered) {
   if (page.status >= 500) return undefined;
   const hasScript = page.ok && (await page.clone().text()).includes(`src="${SCRIPT}"`);
   if (!hasScript || await hasUnregistered) return page;
-  await renewCopy().catch(async (error) => {
+  try {
+    await renewCopy();
+  } catch (error) {
     if (error.name === 'QuotaExceededError') await caches.delete(CACHE); // A full disk must not pin an old release.
-  });
+    else if (await isAFileRefused()) return page;
+  }
   return undefined;
+}
+
+/**
+ * The worker asks again, because addAll hides the status. A 4xx or a redirect means another app or release.
+ * A redirect of the script does not count, because it may lead to a login, and the page could then not start.
+ * @type {() => Promise<boolean>}
+ */
+async function isAFileRefused() {
+  const answers = await Promise.all(FILES.map((file) => fetch(file, { ...uncached(), redirect: 'manual' })));
+  if (answers[FILES.indexOf(SCRIPT)].type === 'opaqueredirect') return false;
+  return answers.some(({ ok, status }) => !ok && status < 500);
 }
 
 /**
@@ -63,7 +80,7 @@ async function renewOrGetOtherPage(request, hasUnregistered) {
  */
 async function unregisterIfReplaced() {
   const script = await fetch(location.href, { ...uncached(), redirect: 'error' });
-  const isReplaced = script.ok ? !(await script.text()).includes(CACHE) : [404, 410].includes(script.status);
+  const isReplaced = script.ok ? !(await script.text()).includes(MARK) : [404, 410].includes(script.status);
   if (isReplaced) await Promise.all([self.registration.unregister(), caches.delete(CACHE)]);
   return isReplaced;
 }

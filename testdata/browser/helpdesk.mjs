@@ -125,6 +125,7 @@ async function offlineOverAReload(it, anna, ben, ticket) {
   await eventually('the queue without a network', async () => (await ben.queue()).length, 30);
   it.check(DATE.test((await ben.texts('.stale'))[0]), 'the age of the queue has no date');
   await it.shot(ben.page, 'helpdesk-offline');
+  await restartedWorker(ben.page);
   await underFaults(ben.network, async () => {
     await ben.page.reload();
     await eventually('the stored app', async () => [(await ben.queue()).length, await ben.texts('.state')], [30, ['queued', 'queued']]);
@@ -143,6 +144,16 @@ async function offlineOverAReload(it, anna, ben, ticket) {
   await eventually('each comment once', async () => (await anna.thread()).slice(1), [text, 'Out of it.']);
   await eventually('nothing waits', () => ben.texts('.state'), []);
   expect(await ben.notices(), [], 'answers after another reload');
+}
+
+// A browser stops an idle worker, which then no longer knows that the page has come from its copy.
+async function restartedWorker(page) {
+  const devTools = await page.context().newCDPSession(page);
+  await devTools.send('ServiceWorker.enable');
+  await devTools.send('ServiceWorker.stopAllWorkers');
+  await devTools.detach();
+  const status = await page.evaluate(() => fetch('/style.css').then((answer) => answer.status, String));
+  expect(status, 200, 'a stored file after a restart of the worker');
 }
 
 // A ticket that the device has only in its queue opens with what the queue knows.

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { engine, until } from './engines.mjs';
-import { install, underOtherApps, workersAndCaches } from './otherapps.mjs';
+import { APPS_WITHOUT_STYLE, install, releaseWithoutStyle, underOtherApps, workersAndCaches } from './otherapps.mjs';
 import { relay } from './relay.mjs';
 
 /** @param {import('./lib.mjs').It} it */
@@ -13,7 +13,8 @@ export async function run(it) {
   const browser = await engine(it);
   const network = await relay(it, it.args.relay, new URL(it.args.page).host);
   network.down();
-  await underOtherApps(browser, network);
+  const worker = await (await fetch(new URL('/worker.js', it.args.page))).text();
+  await underOtherApps(browser, network, [...APPS_WITHOUT_STYLE, releaseWithoutStyle(worker)]);
   await install(browser, network);
 
   const env = { ...process.env, PORT: it.args.relay, TIDEWIRE_AUTH_JWT_SECRET_FILE: it.args.secretFile };

@@ -1,7 +1,9 @@
 // Ben uses examples/helpdesk in Firefox, and Anna comments on his tickets over HTTP.
 import { deepStrictEqual } from 'node:assert';
 import { createECDH, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { firefox, until } from './engines.mjs';
 import { patiently } from './lib.mjs';
 import { pushService } from './pushservice.mjs';
@@ -18,7 +20,7 @@ export async function run(it) {
   }
   await ben.open(SEEN);
 
-  for (const step of [changedKeys, onlyForOneself, noneForASeenComment, aFrozenAndAHiddenTab, aClosedTab, acrossARestart, aClickOpensTheTicket, aGoneDevice, aLogout, logoutsThatCannotUnsubscribe, aManifest, earlierVersions]) {
+  for (const step of [changedKeys, onlyForOneself, noneForASeenComment, aFrozenAndAHiddenTab, aClosedTab, acrossARestart, aClickOpensTheTicket, aGoneDevice, aPassing404, aLogout, logoutsThatCannotUnsubscribe, aManifest, earlierVersions]) {
     const began = Date.now();
     await step(it, ben, service);
     console.log(`${step.name}: ${Date.now() - began} ms`);
@@ -106,6 +108,25 @@ async function aGoneDevice(it, ben, service) {
   await eventually('his devices', () => devices(it), 1);
 }
 
+// A proxy answers 404 during a deploy. The worker deletes its copy, but Ben's subscription must last.
+async function aPassing404(it, ben) {
+  ben.network.down();
+  const proxy = createServer((_, response) => response.writeHead(404, { 'content-type': 'text/html' }).end('No route'));
+  await once(proxy.listen(it.args.relay, '127.0.0.1'), 'listening');
+  try {
+    await ben.ask('browsingContext.reload', { context: ben.tab, wait: 'complete' });
+    await ben.shows('No route');
+    const hasCopy = { expression: "caches.has('helpdesk')", target: { context: ben.tab }, awaitPromise: true };
+    await eventually('the copy', async () => (await ben.ask('script.evaluate', hasCopy)).result.value, false);
+  } finally {
+    proxy.close();
+    proxy.closeAllConnections();
+  }
+  await ben.network.up();
+  await ben.ask('browsingContext.reload', { context: ben.tab, wait: 'complete' });
+  await ben.shows('Notifications are on');
+}
+
 async function aLogout(it, ben, service) {
   await ben.press('Log out');
   await ben.shows('You have logged out.');
@@ -163,7 +184,8 @@ class Browser {
   static async start(it, service) {
     const browser = new Browser();
     browser.ask = (await firefox(it, service.url)).ask;
-    browser.url = (await relay(it, it.args.relay, new URL(it.args.page).host, () => !browser.isFrozen)).url;
+    browser.network = await relay(it, it.args.relay, new URL(it.args.page).host, () => !browser.isFrozen);
+    browser.url = browser.network.url;
     browser.window = (await browser.ask('browsingContext.getTree', { 'moz:scope': 'chrome' })).contexts[0].context;
     // Firefox draws the notifications itself, for 20 seconds each. WebDriver has turned the push connection off.
     await browser.evaluate(browser.window, () => {

@@ -27,7 +27,15 @@ function serveWithScripts(response, path, home) {
   else response.writeHead(404).end();
 }
 
-/** @type {{name: string, keepsWorker?: boolean, answer: (response: Response, path: string) => void}[]} */
+/** @type {(response: Response, path: string, refuse: () => void) => void} */
+function serveOnlyScripts(response, path, refuse) {
+  if (path === '/' || SCRIPTS.includes(path)) serveWithScripts(response, path, '/');
+  else refuse();
+}
+
+/** @typedef {{name: string, keepsWorker?: boolean, answer: (response: Response, path: string) => void}} App */
+
+/** @type {App[]} */
 const APPS = [
   {
     name: 'a login to which all other paths redirect',
@@ -43,6 +51,33 @@ const APPS = [
   { name: 'an app whose script has the same name', answer: (response, path) => serveWithScripts(response, path, '/') },
   { name: 'an app at another path', answer: (response, path) => serveWithScripts(response, path, '/home') },
 ];
+
+/** @type {App[]} These apps have the script of an example, but lack its style sheet, which only the helpdesk has. */
+export const APPS_WITHOUT_STYLE = [
+  {
+    name: 'an app that forbids all other files',
+    keepsWorker: true,
+    answer: (response, path) => serveOnlyScripts(response, path, () => response.writeHead(403).end()),
+  },
+  {
+    name: 'an app that redirects all other files',
+    keepsWorker: true,
+    answer: (response, path) => serveOnlyScripts(response, path, () => redirect(response, '/')),
+  },
+];
+
+/**
+ * releaseWithoutStyle returns a release whose unchanged worker still lists the style sheet.
+ * @type {(worker: string) => App}
+ */
+export const releaseWithoutStyle = (worker) => ({
+  name: 'a release without a style sheet',
+  keepsWorker: true,
+  answer(response, path) {
+    if (path === '/worker.js') send(response, worker, 'text/javascript');
+    else serveWithScripts(response, path, '/');
+  },
+});
 
 /** workersAndCaches runs in a page, and counts what service workers have left at its origin. */
 export async function workersAndCaches() {
@@ -62,11 +97,11 @@ export async function install({ goto, run }, network) {
 
 /**
  * underOtherApps opens each app once at the port of a relay, which must be down.
- * @type {(browser: Browser, network: Network) => Promise<void>}
+ * @type {(browser: Browser, network: Network, moreApps?: App[]) => Promise<void>}
  */
-export async function underOtherApps(browser, network) {
+export async function underOtherApps(browser, network, moreApps = []) {
   const { goto, run } = browser;
-  for (const { name, keepsWorker, answer } of APPS) {
+  for (const { name, keepsWorker, answer } of [...moreApps, ...APPS]) {
     await install(browser, network);
     const server = createServer((request, response) => answer(response, request.url.split('?')[0]));
     await once(server.listen(Number(new URL(network.url).port), '127.0.0.1'), 'listening');
