@@ -13,6 +13,7 @@ import { ask, State, useCreating, useWaiting } from './requests';
 import { commentOf, dateAndTime, ticketOf, type Command, type Comment, type Ticket } from './rows';
 
 const RETRY_MS = 1000;
+const MAX_RETRIES = 10;
 
 /** `team` is the team whose queue is shown, if the user has one. */
 export function TicketPane({ id, team }: { id: number; team?: string }) {
@@ -100,10 +101,15 @@ function Existing({ id, queued, isAllowed }: { id: number; queued?: Ticket; isAl
 }
 
 // Refused lists would ask again within 30 seconds. One call is too few, because the queue can be ahead of the rules.
+// The calls are limited, because a thread may stay forbidden although the queue lists its ticket.
 function useRetries(isWanted: boolean) {
   useEffect(() => {
     if (!isWanted) return;
-    const timer = setInterval(() => k.resume(), RETRY_MS);
+    let retries = 0;
+    const timer = setInterval(() => {
+      if (++retries === MAX_RETRIES) clearInterval(timer);
+      k.resume();
+    }, RETRY_MS);
     return () => clearInterval(timer);
   }, [isWanted]);
 }
