@@ -28,6 +28,15 @@ export async function run(it) {
   isDelivering = false;
   await shows(it, page, { '#ingest-age': '11 ms old on arrival', '#delivery-age': 'waiting for records' });
 
+  // A problem has one event for its start and one for its end, although the count in its title changes.
+  for (const title of ['3 connections are blocked', '4 connections are blocked', '']) {
+    const problems = title ? [{ key: 'blocked', level: 'notice', stage: 'apps', title, cause: 'slow' }] : [];
+    answer = working(three, { health: { level: title ? 'notice' : 'ok', headline: 'Data flows', problems } });
+    await shows(it, page, { '#problems h3': title });
+  }
+  const events = (await page.locator('#events li', { hasText: 'blocked' }).allTextContents()).join('|');
+  it.check(/^[^|]*no longer reported: 4 [^|]*\|[^|]*3 connections are blocked: slow$/.test(events), `the events are ${events}`);
+
   answer = working(() => three().filter((n) => n.node !== 'n2'), {
     unreachable: { n2: 'n2 does not answer' },
     ingest: { ...real.ingest, topics: 3, partitions: 9 },

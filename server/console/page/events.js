@@ -23,10 +23,11 @@ export function logSilence(why) {
 
 /**
  * logProblems names the problems that have come or gone, because the overview shows only the current ones.
+ * It compares keys, because a title may have a count that changes while the problem lasts.
  * @type {(before: import('./problems.js').Problem[], now: import('./problems.js').Problem[]) => void}
  */
 function logProblems(before, now) {
-  const lacking = (problems, others) => problems.filter((p) => !others.some((other) => other.title === p.title));
+  const lacking = (problems, others) => problems.filter((p) => !others.some((other) => other.key === p.key));
   for (const p of lacking(before, now)) logEvent('no longer reported: ', data(p.title));
   for (const p of lacking(now, before).reverse()) logEvent(data(p.title), ': ', data(p.cause, 'dim'));
 }
