@@ -119,7 +119,7 @@ func (srv *Server) Inquire(ctx context.Context, q Inquiry) (a InquiryAnswer, err
 			})
 		}
 		isCovered := slices.ContainsFunc(covered, func(i int) bool { return i >= 0 })
-		if q.User == "" && !isCovered && s.refused.Load().newest((*Refusal).Covers, subjects) == nil {
+		if q.User == "" && !isCovered && s.refused.Load().newest((*Refusal).MayCover, subjects) == nil {
 			return
 		}
 		if a.All++; a.All > maxInquired {

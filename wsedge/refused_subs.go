@@ -3,6 +3,7 @@ package wsedge
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/tidewire/tidewire/wsedge/limits"
 	"github.com/tidewire/tidewire/wsedge/protocol"
@@ -23,10 +24,13 @@ func (r *Refusal) Covers(record subject.Subject) bool {
 	return err == nil && asked.Topic == record.Topic && asked.Matches(record.Key)
 }
 
-// MayCover is like Covers, but is also true for an invalid subject, because nobody can tell what that should select.
+// MayCover is like Covers, but is also true for an invalid subject in the record's topic, because nobody can tell
+// which keys that should select.
 func (r *Refusal) MayCover(record subject.Subject) bool {
+	topic, _, _ := strings.Cut(strings.TrimPrefix(r.Subject, "/"), "/")
 	_, err := subject.Parse(r.Subject)
-	return err != nil || r.Code == protocol.CodeBadSubject || r.Covers(record)
+	isInvalid := err != nil || r.Code == protocol.CodeBadSubject
+	return isInvalid && topic == record.Topic || r.Covers(record)
 }
 
 // refusedSubs has a session's last refusal for each subject. A value is never changed after it is stored, so the

@@ -52,6 +52,7 @@ func TestInquiryKnowsEachRefusal(t *testing.T) {
 		"another subject":      {[]string{forbidden}, "/prices/* forbidden"},
 		"before others":        {[]string{badFilter, badKey, forbidden}, "/one/* bad_request"},
 		"invalid, then others": {[]string{badKey, forbidden}, "/one/% bad_subject"},
+		"then unrelated ones":  {[]string{badKey, `{"op":"sub","subject":"/prices/%"}`, `{"op":"pub",}`}, "/one/% bad_subject"},
 		"corrected":            {[]string{badFilter, `{"op":"sub","subject":"/one/*"}`}, ""},
 		"given up":             {[]string{badFilter, `{"op":"unsub","subject":"/one/*"}`}, ""},
 		"a publish":            {[]string{`{"op":"pub","subject":"/one/*"}`}, ""},
@@ -84,6 +85,21 @@ func TestInquiryKnowsRefusalsOfURLsAndSDKs(t *testing.T) {
 		e := edgetest.New(t, cache.Config{}, edgetest.ForSDKs)
 		e.Connected(false).Call(`"subscribe":{"channel":"/one/*","type":1}`)
 		wantRefusal(t, inquire(t, e, ""), "/one/* bad_request")
+	})
+	t.Run("invalid subject", func(t *testing.T) {
+		e := edgetest.New(t, cache.Config{}, nil)
+		nextOp(e.DialTo("/ws?subject=/one/%25", nil), "welcome", "error")
+		nextOp(e.DialTo("/ws?subject=/prices/%25", nil), "welcome", "error")
+		wantRefusal(t, inquire(t, e, ""), "/one/% bad_subject")
+	})
+	t.Run("SDK with a partition", func(t *testing.T) {
+		e := edgetest.New(t, cache.Config{}, edgetest.ForSDKs)
+		sdk := e.Connected(false)
+		sdk.Call(`"subscribe":{"channel":"0:/one/*","type":1}`)
+		wantRefusal(t, inquire(t, e, ""), "/one/* bad_request")
+		sdk.Call(`"subscribe":{"channel":"0:/one/*"}`)
+		sdk.Call(`"sub_refresh":{}`) // Its answer comes when the session has finished the command before it.
+		wantRefusal(t, inquire(t, e, ""), "")
 	})
 }
 

@@ -107,6 +107,9 @@ func TestTheSentenceHasTheWorstFindingAndWhatWasNotChecked(t *testing.T) {
 	refusal := func(subject string) *wsedge.Refusal {
 		return &wsedge.Refusal{Subject: subject, Code: "forbidden", Message: "no"}
 	}
+	badSubject := func(subject string) *wsedge.Refusal {
+		return &wsedge.Refusal{Subject: subject, Code: "bad_subject", Message: "no"}
+	}
 	served := session{ID: "a", User: "anna", MayRead: true, Subscriptions: subs{all}}
 	for _, c := range []struct {
 		name      string
@@ -122,7 +125,11 @@ func TestTheSentenceHasTheWorstFindingAndWhatWasNotChecked(t *testing.T) {
 		{"refused another record", session{MayRead: true, Refused: refusal("/orders/5")}, 0, report.NotSubscribed, "The subscription"},
 		{"refused another topic", session{MayRead: true, Refused: refusal("/prices/*")}, 0, report.NotSubscribed, "The subscription"},
 		{"refused an invalid subject", session{MayRead: true, Refused: refusal("orders")}, 0, report.Refused, "The subscription of anna (session b) to orders"},
-		{"refused an unreadable op", session{MayRead: true, Refused: refusal("")}, 0, report.Refused, "The subscription of anna (session b) to an unknown subject"},
+		{"refused an unreadable op", session{MayRead: true, Refused: refusal("")}, 0, report.NotSubscribed, "The app of anna (session b) subscribes to none of the record's subjects, and has sent an op that could not be read."},
+		{"refused a misspelt topic", session{MayRead: true, Refused: badSubject("/order/*")}, 0, report.NotSubscribed, "The subscription of anna (session b) to /order/* was refused with bad_subject. The node answered: no."},
+		{"a retired topic beside another subscription", session{MayRead: true, Refused: badSubject("/retired/*"), Subscriptions: subs{{Subject: "/orders/5"}}}, 0, report.Elsewhere, "The app of anna (session b) subscribes to /orders/5"},
+		{"an unreadable op beside another subscription", session{MayRead: true, Refused: refusal(""), Subscriptions: subs{{Subject: "/orders/5"}}}, 0, report.Elsewhere, "The app of anna (session b) subscribes to /orders/5"},
+		{"an invalid key beside another subscription", session{MayRead: true, Refused: badSubject("/orders/%"), Subscriptions: subs{{Subject: "/orders/5"}}}, 0, report.Refused, "The subscription of anna (session b) to /orders/%"},
 		{"has forgotten refusals", session{MayRead: true, ForgotRefusals: true}, 0, report.NotSubscribed, "This answer is incomplete: session b has had more"},
 		{"has not asked", session{}, 0, report.Forbidden, "The token of anna (session b)"},
 		{"not subscribed", session{MayRead: true}, 0, report.NotSubscribed, "The app of anna (session b)"},

@@ -23,6 +23,9 @@ import (
 // askTime limits the request to each node.
 const askTime = 3 * time.Second
 
+// unreadableOp names a refusal without a subject, which need not be that of a subscription.
+const unreadableOp = "an op that could not be read"
+
 // Answer answers another node's inquiry about the sessions of a server. Both are JSON.
 func Answer(ctx context.Context, server *wsedge.Server, inquiry []byte) ([]byte, error) {
 	var q wsedge.Inquiry
@@ -181,7 +184,7 @@ func (e *explanation) judge(node bridge.NodeID, s *wsedge.InquiredSession, isOne
 	}
 	own := e.judgeSession(who, s)
 	if r := s.Refused; r != nil {
-		note("refused", "%s, with %s: %s", refusedSubject(r), r.Code, r.Message)
+		note("refused", "%s, with %s: %s", cmp.Or(r.Subject, unreadableOp), r.Code, r.Message)
 	}
 	if s.ForgotRefusals && own.Cause == report.NotSubscribed {
 		e.NoteUnchecked("session %s has had more refusals than a node keeps", s.ID)
@@ -209,7 +212,7 @@ func (e *explanation) judgeSession(who string, s *wsedge.InquiredSession) (own r
 	}
 	r := s.Refused
 	refusal := func(c report.Cause, why string) {
-		own.Conclude(c, "The subscription of %s to %s was refused with %s. %s", who, refusedSubject(r), r.Code, why)
+		own.Conclude(c, "The subscription of %s to %s was refused with %s. %s", who, r.Subject, r.Code, why)
 	}
 	switch {
 	case r != nil && !isCovered && slices.ContainsFunc(e.subjects(), r.MayCover):
@@ -224,6 +227,11 @@ func (e *explanation) judgeSession(who string, s *wsedge.InquiredSession) (own r
 	case own.Cause != "":
 	case !s.MayRead:
 		return e.judgeRights(who, s)
+	case r != nil && r.Subject == "":
+		own.Conclude(report.NotSubscribed, "The app of %s subscribes to none of the record's subjects, and has sent %s. "+
+			"The node answered: %s.", who, unreadableOp, r.Message)
+	case r != nil && r.Code == protocol.CodeBadSubject: // The topic's name may be misspelt.
+		refusal(report.NotSubscribed, "The node answered: "+r.Message+".")
 	case r != nil:
 		refusal(report.NotSubscribed, "The app has asked for none of the record's subjects.")
 	default:
@@ -231,8 +239,6 @@ func (e *explanation) judgeSession(who string, s *wsedge.InquiredSession) (own r
 	}
 	return own
 }
-
-func refusedSubject(r *wsedge.Refusal) string { return cmp.Or(r.Subject, "an unknown subject") }
 
 // subjects returns the record's subjects in its topic and in all mappings.
 func (e *explanation) subjects() (all []subject.Subject) {
