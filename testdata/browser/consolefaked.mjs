@@ -60,4 +60,15 @@ export async function run(it) {
   answer = () => {};
   await shows(it, page, { '#silent-why': /: the request timed out after 8 s\./, '#peer-list li': 'n2 (listens at n2:8081)|n3' });
   it.check(await links() === '', `the links behind a port mapping are ${await links()}`);
+
+  // A proxy's login ends with a refusal or a redirect, after which the page has no data.
+  for (const ended of [{ status: 403 }, { status: 302, headers: { location: '/login' } }]) {
+    answer = working(three);
+    await page.reload();
+    await shows(it, page, { '#self': 'n1' });
+    const reloaded = page.waitForEvent('load');
+    answer = (route) => route.fulfill(ended);
+    await reloaded;
+    await shows(it, page, { '#silent-why': /^The node does not answer/, '#flow-node-list li': '' });
+  }
 }

@@ -71,6 +71,10 @@ const cluster = new Poll(() => `/status?${new URLSearchParams({ view: 'console',
       else login(refresh);
       return;
     }
+    if (since && (status === 302 || status === 403)) { // A proxy answers so when its own login has ended.
+      endLogin();
+      return;
+    }
     logSilence(why);
     showGone({ since, why, next });
     showUnknown('not connected', 'No answer');

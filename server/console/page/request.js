@@ -15,7 +15,12 @@ async function refusal(answer) {
  */
 export async function request(address, timeout, options) {
   try {
-    const answer = await fetch(address, { ...options, signal: AbortSignal.timeout(timeout), cache: 'no-store' });
+    const signal = AbortSignal.timeout(timeout);
+    const answer = await fetch(address, { ...options, signal, cache: 'no-store', redirect: 'manual' });
+    // The node redirects none of these requests. Browsers hide a redirect's status, so 302 stands for all of them.
+    if (answer.type === 'opaqueredirect') {
+      throw Object.assign(new Error('a proxy redirects the request'), { status: 302 });
+    }
     if (!answer.ok) throw Object.assign(new Error(await refusal(answer)), { status: answer.status });
     return answer.status === 204 ? undefined : await answer.json();
   } catch (cause) {
