@@ -28,6 +28,15 @@ export async function run(it) {
   isDelivering = false;
   await shows(it, page, { '#ingest-age': '11 ms old on arrival', '#delivery-age': 'waiting for records' });
 
+  // A problem has one event for its start and one for its end, although the count in its title changes.
+  for (const title of ['3 connections are blocked', '4 connections are blocked', '']) {
+    const problems = title ? [{ key: 'blocked', level: 'notice', stage: 'apps', title, cause: 'slow' }] : [];
+    answer = working(three, { health: { level: title ? 'notice' : 'ok', headline: 'Data flows', problems } });
+    await shows(it, page, { '#problems h3': title });
+  }
+  const events = (await page.locator('#events li', { hasText: 'blocked' }).allTextContents()).join('|');
+  it.check(/^[^|]*no longer reported: 4 [^|]*\|[^|]*3 connections are blocked: slow$/.test(events), `the events are ${events}`);
+
   answer = working(() => three().filter((n) => n.node !== 'n2'), {
     unreachable: { n2: 'n2 does not answer' },
     ingest: { ...real.ingest, topics: 3, partitions: 9 },
@@ -51,4 +60,15 @@ export async function run(it) {
   answer = () => {};
   await shows(it, page, { '#silent-why': /: the request timed out after 8 s\./, '#peer-list li': 'n2 (listens at n2:8081)|n3' });
   it.check(await links() === '', `the links behind a port mapping are ${await links()}`);
+
+  // A proxy's login ends with a refusal or a redirect, after which the page has no data.
+  for (const ended of [{ status: 403 }, { status: 302, headers: { location: '/login' } }]) {
+    answer = working(three);
+    await page.reload();
+    await shows(it, page, { '#self': 'n1' });
+    const reloaded = page.waitForEvent('load');
+    answer = (route) => route.fulfill(ended);
+    await reloaded;
+    await shows(it, page, { '#silent-why': /^The node does not answer/, '#flow-node-list li': '' });
+  }
 }
