@@ -131,7 +131,8 @@ func publicationsOf(t *testing.T, addr string, channel string, filter *cf.Filter
 		if r.Error != nil {
 			t.Fatal(r.Error)
 		}
-		if pub := r.Push.GetPub(); pub != nil {
+		// A record that the state has yet to index comes after the list, and as tidewire-left if the filter rejects it.
+		if pub := r.Push.GetPub(); pub != nil && pub.Tags["tidewire-left"] == "" {
 			m := &frame{Subject: pub.Tags["tidewire-subject"], Headers: map[string]any{}}
 			for name, value := range pub.Tags {
 				if name != "tidewire-subject" && name != "tidewire-ts" {

@@ -170,7 +170,7 @@ func TestPermissionsFromTables(t *testing.T) {
 			t.Errorf("cleo got %s", got)
 		}
 		missing := "/team-of/7/2/* is there; /" + d.members + "/anna/2 is missing"
-		if r := explain("anna"); r.Cause != report.Forbidden || !strings.Contains(r.Sentence, missing) || !strings.Contains(r.Sentence, "/{ticket}/* if ") {
+		if r := explain("anna"); r.Cause != report.Refused || !strings.Contains(r.Sentence, missing) || !strings.Contains(r.Sentence, "/{ticket}/* if ") {
 			t.Errorf("%s: %s", r.Cause, r.Sentence)
 		}
 		for user, want := range map[string]string{"cleo": "/cleo/2 is there", "ben": "/ben/2 is missing"} { // ben has no session
