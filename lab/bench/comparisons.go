@@ -240,8 +240,9 @@ func recordsOfFanout(r *Report, p panel) string {
 
 func missedRecords(r *Report, _ panel) string {
 	records, _ := strconv.ParseInt(r.Settings["records of wake"], 10, 64) // The bench has written this number.
-	return fmt.Sprintf("A phone has missed %d of %s records of 512\u00a0bytes. Tidewire's cache is enlarged for them, "+
-		"and a client has read them before. For the third bar Kafka needs the same cores, and its memory is not counted.", wakeRecords, thousands(records))
+	return fmt.Sprintf("A phone has missed %d of %s orders of 400\u00a0bytes, which compress as real JSON does. "+
+		"Tidewire's cache is enlarged for them, and no client has read them before. "+
+		"For the third bar Kafka needs the same cores, and its memory is not counted.", wakeRecords, thousands(records))
 }
 
 func sharedRedis(*Report, panel) string {

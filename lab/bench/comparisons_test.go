@@ -83,7 +83,7 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 func TestComparisonsSayHowTheyWereMeasured(t *testing.T) {
 	reports := comparedReports(1.5e6, 1_601_597, 1.6e6, 1.7e6, 1.8e6)
 	for file, wants := range map[string][]string{
-		"throughput.svg": {"20 of 2,000,000 records", "1.6 million (1.5–1.8)", "takes in 1,600 a second", "Redis 7.0.15"},
+		"throughput.svg": {"20 of 2,000,000 orders", "compress as real JSON", "1.6 million (1.5–1.8)", "takes in 1,600 a second", "Redis 7.0.15"},
 		"reads.svg":      {"PostgreSQL 15.8."},
 		"latency.svg":    {"Redis 7.0.15."},
 		"links.svg":      {"Tidewire 85%, Centrifugo not measured", "Kafka 4.4.0."},

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/tidewire/tidewire/internal/mono"
-	"github.com/tidewire/tidewire/internal/wait"
 )
 
 // This file has the topic and the nodes of the scenarios night-…. Their reads are in night_reads_linux.go.
@@ -93,8 +92,7 @@ func (h *night) start(ctx context.Context, server string) (err error) {
 	n := &nightNode{server: server, values: map[string]float64{}}
 	n.wakeNodes = &wakeNodes{contender: &contender{tidewire: &tidewire{}}, phones: &phones{topic: h.topic}}
 	h.nodes = append(h.nodes, n)
-	const bytesEach, spare = 1500, 64 << 20
-	program, budget := b.programOf(server), fmt.Sprint(h.topic.records()*bytesEach+spare)
+	program, budget := b.programOf(server), fmt.Sprint(h.topic.cacheBytes())
 	if h.s.night.isLimited {
 		dir, err := os.MkdirTemp(b.o.Dir, "limit-")
 		if err == nil {
@@ -171,7 +169,7 @@ func (h *night) fill(ctx context.Context) error {
 		use, err := usageOf(n.pid())
 		if err == nil {
 			n.values["idle_mb"] = float64(use.rss) / 1e6
-			err = n.awaitSteadyCache(ctx, h.b.o.Warmup/30)
+			err = n.notePacked(ctx, h.b.o.Warmup/30)
 		}
 		if err != nil {
 			return err
@@ -198,24 +196,9 @@ func (h *night) write(ctx context.Context, from, to int) error {
 	return err
 }
 
-// awaitSteadyCache waits until the cache has not shrunk for some time, and notes its size and the CPU time so far.
-func (n *nightNode) awaitSteadyCache(ctx context.Context, steady time.Duration) error {
-	var bytes float64
-	var since time.Time
-	err := wait.Poll(ctx, func() error {
-		m, err := n.metrics(n.front().Admin)
-		if err != nil {
-			return err
-		}
-		if now := m["tidewire_cache_bytes"]; now != bytes {
-			bytes, since = now, time.Now()
-		}
-		if time.Since(since) < steady {
-			return errors.New("the node is still packing")
-		}
-		n.values["cache_record"] = bytes / max(1, m["tidewire_cache_records"])
-		return nil
-	})
+// notePacked waits until the node has compressed its cache, and notes the cache's size and the CPU time so far.
+func (n *nightNode) notePacked(ctx context.Context, steady time.Duration) (err error) {
+	n.values["cache_record"], err = n.awaitSteadyCache(ctx, steady)
 	use, errUse := usageOf(n.pid())
 	n.values["cpu_record_us"] = micros(use.cpu) / float64(n.phones.topic.records())
 	return errors.Join(err, errUse)

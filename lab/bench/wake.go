@@ -29,7 +29,6 @@ type wakeSetup struct {
 	wakeLayout
 	isMapped bool // Phones subscribe through a mapping.
 	isCached bool // The cache keeps all records, so no phone needs Kafka.
-	isUnread bool // No client has read the cached records, so the node has not encoded them yet.
 }
 
 // A kafkaLink says what is between the nodes and Kafka.
@@ -55,7 +54,7 @@ type wakeCase struct {
 }
 
 // suitsCentrifugo reports whether the nodes do what Centrifugo does: they keep the history of single keys in memory.
-func (c wakeCase) suitsCentrifugo() bool { return c.isCached && !c.isUnread }
+func (c wakeCase) suitsCentrifugo() bool { return c.isCached }
 
 // sharesProcesses reports whether the nodes of one case can serve the other without a restart.
 func (c wakeCase) sharesProcesses(other wakeCase) bool {
@@ -139,7 +138,6 @@ func wakeScenarios() []Scenario {
 	const away = ", with Kafka 2 ms away"
 	near := wakeCase{wakeSetup: usual, kafkaLink: kafkaLink{isProxied: true, roundTrip: 2 * time.Millisecond}}
 	cached := wakeSetup{wakeLayout: usual.wakeLayout, isCached: true}
-	unread := wakeSetup{wakeLayout: usual.wakeLayout, isCached: true, isUnread: true}
 	popular, secure, edge, mapped := near, near, near, near
 	popular.rooms, secure.isSecure, edge.isOnEdge = popularRooms, true, true
 	mapped.wakeSetup = wakeSetup{wakeLayout: spread, isMapped: true}
@@ -168,8 +166,6 @@ func wakeScenarios() []Scenario {
 			wakeCase{wakeSetup: cached, hasLone: true}, 0),
 		wakeScenario("cached-16", "16 phones at a time resume, and get their 20 records from memory", usualPhones,
 			wakeCase{wakeSetup: cached}, 0),
-		wakeScenario("cached-first", "the first phones resume, and get records from memory that nobody has read", 0,
-			wakeCase{wakeSetup: unread, hasLone: true}, 0),
 	},
 		loneAndCrowds("2ms-phones", away, near, [3]float64{0.3, 2, 3.5}),
 		[]Scenario{wakeScenario("2ms-phones-2000", "2,000 phones at a time resume"+away, 2000, near, 1)},

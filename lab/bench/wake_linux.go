@@ -14,22 +14,19 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 
-	"github.com/tidewire/tidewire/bridge"
 	"github.com/tidewire/tidewire/internal/mono"
 	"github.com/tidewire/tidewire/internal/wait"
 	"github.com/tidewire/tidewire/lab/rig"
 )
 
-// This file has the topics and the nodes of the scenarios wake-…. Their phones are in wake_phones_linux.go.
+// This file has the nodes of the scenarios wake-…. Their topics and phones have files of their own.
 
 const (
 	wakeCacheTTL = "TIDEWIRE_CACHE_TTL=3s"
-	wakeBatch    = 16 << 10
-	// wakeFlush is the number of records between flushes. Only the last batch of a partition in each flush is not full.
-	wakeFlush = 50_000
+	// packAge is how long a node leaves a cached record uncompressed, with a margin for its timer.
+	packAge = 65 * time.Second
 	// keyIndexDir is the folder of the index of keys in a voter's data directory.
 	keyIndexDir = "key-index"
 )
@@ -47,27 +44,6 @@ type wakeKey struct {
 	server string
 }
 
-// A wakeTopic has the records that the phones have missed. All builds and runs read the same one.
-type wakeTopic struct {
-	*producer
-	phones []string // A phone's name is its key, or the first segment of its keys.
-	each   int      // Each phone has so many records.
-	rooms  []string // A room's name is like a phone's. Each has roomRecords records.
-}
-
-func (t *wakeTopic) records() int { return len(t.phones)*t.each + len(t.rooms)*roomRecords }
-
-// owner returns the phone or room of the topic's record i, and the number of that record among its own. Phones and
-// rooms each take turns, and are mixed evenly, so the records of each are spread over the whole topic.
-func (t *wakeTopic) owner(i int) (name string, n int) {
-	ofRoomsBefore := func(i int) int { return i * len(t.rooms) * roomRecords / t.records() }
-	at, names := i-ofRoomsBefore(i), t.phones
-	if ofRoomsBefore(i+1) > ofRoomsBefore(i) {
-		at, names = ofRoomsBefore(i), t.rooms
-	}
-	return names[at%len(names)], at / len(names)
-}
-
 // wakeNodes is a server that has read a topic. Unless its setup is cached, it no longer has the records in memory.
 type wakeNodes struct {
 	*contender
@@ -75,6 +51,8 @@ type wakeNodes struct {
 	proxy     *fetchProxy // It is nil if the nodes reach Kafka directly.
 	phones    *phones
 	usualRate float64 // This is the last result of wake-16, or zero.
+	// packedAt is when all cached records are old enough to be compressed. It is zero if no wait for that is due.
+	packedAt time.Time
 }
 
 func (n *wakeNodes) close() {
@@ -138,7 +116,7 @@ func (b *bench) wake(ctx context.Context, s *Scenario, server string) (_ map[str
 		d.due = slices.DeleteFunc(d.due, func(due string) bool { return due == server })
 		err = errors.Join(b.measurePhones(ctx, s, server, d.nodes[key], v), d.nodes[key].died())
 	}
-	if err != nil || key.isUnread {
+	if err != nil {
 		d.drop(key)
 		d.last = nil
 	}
@@ -161,6 +139,11 @@ func (b *bench) prepareWakeNodes(ctx context.Context, s *Scenario) (err error) {
 		}
 		if !s.wake.isCached { // Like Centrifugo, a node with all records is neither restarted nor made to collect garbage.
 			clusters = append(clusters, n)
+		}
+	}
+	for _, server := range d.due { // The records of all servers age at the same time.
+		if err := d.nodes[wakeKey{s.wake.wakeSetup, server}].awaitPacking(ctx); err != nil {
+			return err
 		}
 	}
 	if last == nil || !last.wake.sharesProcesses(s.wake) {
@@ -228,66 +211,6 @@ func (b *bench) wakeNodesOf(ctx context.Context, key wakeKey) (_ *wakeNodes, err
 	return n, err
 }
 
-// writeWakeTopic fills a new topic. Unless it is short, half of its records are those of rooms.
-func (b *bench) writeWakeTopic(ctx context.Context, layout wakeLayout) (*wakeTopic, error) {
-	records := b.o.Records
-	t := &wakeTopic{}
-	if layout.isShort {
-		records = records * 3 / 10
-	} else {
-		for room := range records / 2 / roomRecords {
-			t.rooms = append(t.rooms, fmt.Sprint("room", room))
-		}
-		records -= len(t.rooms) * roomRecords
-	}
-	t.each = min(layout.each, records)
-	count := wakePartitions
-	if layout.each > 0 {
-		count = records / t.each
-	} else {
-		t.each = records / count
-	}
-	for key := 0; len(t.phones) < count; key++ {
-		name := keyName(key)
-		if layout.each > 0 || int(bridge.PartitionFor([]byte(name), wakePartitions)) == len(t.phones) {
-			t.phones = append(t.phones, name)
-		}
-	}
-	b.topics++
-	p, err := newProducer(b.brokers, b.o.Kafka, fmt.Sprintf("bench-%d-%d", b.began.Unix(), b.topics), b.o.Size, 0)
-	if err != nil {
-		return nil, err
-	}
-	t.producer = p
-	b.o.Progress("  writing %d records", t.records())
-	_, err = createTopic(ctx, p.cl, p.topic, wakePartitions, true)
-	if err == nil {
-		// A room in several partitions has its last records by timestamp, so no two records have the same.
-		first := time.Now().Add(-time.Duration(t.records()) * time.Millisecond)
-		err = b.fill(ctx, p.topic, t.records(), func(bulk *producer, i int) {
-			bulk.namesChannel = b.o.Centrifugo != ""
-			key, n := t.owner(i)
-			to := `,"to":"` + key + `"}`
-			value := appendValue(make([]byte, 0, p.size), time.Now().UnixNano(), uint64(n), max(MinSize, p.size-len(to)+1))
-			if layout.isSpread {
-				key = fmt.Sprint(key, "/", n)
-			}
-			at := first.Add(time.Duration(i) * time.Millisecond)
-			bulk.writeRecord(&kgo.Record{Key: []byte(key), Value: append(value[:len(value)-1], to...), Timestamp: at})
-			if (i+1)%wakeFlush == 0 {
-				_ = bulk.flush(ctx) // The producer and the context keep their errors, and fill returns them.
-			}
-		}, kgo.ProducerBatchMaxBytes(wakeBatch), kgo.ManualFlushing(),
-			kgo.RecordDeliveryTimeout(0), kgo.RecordRetries(10)) // The timeout would count from a record's timestamp.
-	}
-	if err != nil {
-		dropTopic(p)
-		return nil, err
-	}
-	unix.Sync() // Otherwise the kernel would write the topic to the disk during a measurement.
-	return t, nil
-}
-
 // startWakeNodes starts a server, and waits until it has read the topic and its cache has all or none of it.
 func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSetup, topic *wakeTopic) (_ *wakeNodes, err error) {
 	n := &wakeNodes{contender: &contender{tidewire: &tidewire{}}, phones: &phones{topic: topic, setup: setup}}
@@ -303,11 +226,10 @@ func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSet
 	}
 	env := []string{wakeCacheTTL}
 	if setup.isCached {
-		const spare = 64 << 20
-		env = []string{"TIDEWIRE_CACHE_TTL=24h", fmt.Sprint("TIDEWIRE_CACHE_BYTES=", 2*topic.records()*(topic.size+MinSize)+spare)}
+		env = []string{"TIDEWIRE_CACHE_TTL=24h", fmt.Sprint("TIDEWIRE_CACHE_BYTES=", topic.cacheBytes())}
 	}
 	if setup.isMapped {
-		env = append(env, "TIDEWIRE_SUBJECTS="+mappedTopic+"="+topic.topic+":${value.to}")
+		env = append(env, "TIDEWIRE_SUBJECTS="+mappedTopic+"="+topic.topic+":${value.customer}")
 	}
 	b.topics++
 	n.cluster, err = b.startCluster(b.programOf(server), fmt.Sprintf("%s-%d", topic.topic, b.topics), topic.topic, env)
@@ -319,6 +241,9 @@ func (b *bench) startWakeNodes(ctx context.Context, server string, setup wakeSet
 	err = read.readBy(ctx, n.tidewire)
 	if err == nil {
 		err = n.awaitReady(ctx)
+	}
+	if setup.isCached {
+		n.packedAt = time.Now().Add(packAge)
 	}
 	unix.Sync()
 	return n, err
@@ -408,6 +333,40 @@ func (n *wakeNodes) awaitCache(ctx context.Context, node *rig.Node) error {
 		}
 		return err
 	})
+}
+
+// awaitPacking waits until a node has compressed its cached records, because phones miss records for over a minute.
+func (n *wakeNodes) awaitPacking(ctx context.Context) error {
+	if n.packedAt.IsZero() {
+		return nil
+	}
+	err := mono.Sleep(ctx, time.Until(n.packedAt))
+	if err == nil {
+		_, err = n.awaitSteadyCache(ctx, 2*time.Second)
+	}
+	n.packedAt = time.Time{}
+	return err
+}
+
+// awaitSteadyCache waits until the cache has not shrunk for some time, and returns its bytes for each record.
+func (n *wakeNodes) awaitSteadyCache(ctx context.Context, steady time.Duration) (perRecord float64, _ error) {
+	var bytes float64
+	var since time.Time
+	err := wait.Poll(ctx, func() error {
+		m, err := n.metrics(n.front().Admin)
+		if err != nil {
+			return err
+		}
+		if now := m["tidewire_cache_bytes"]; now != bytes {
+			bytes, since = now, time.Now()
+		}
+		if time.Since(since) < steady {
+			return errors.New("the node is still packing")
+		}
+		perRecord = bytes / max(1, m["tidewire_cache_records"])
+		return nil
+	})
+	return perRecord, err
 }
 
 // measureIntake notes what the first of new nodes has spent since its start. It stops that node, so that the index's

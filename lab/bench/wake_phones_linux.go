@@ -74,12 +74,7 @@ func (p *phones) exchange(ctx context.Context, path string, op []byte, handle fu
 func (p *phones) prepare(ctx context.Context, addr string, rooms int, warmup time.Duration) error {
 	p.addr, p.rooms = addr, rooms
 	if p.vector == nil && !p.isAtCentrifugo {
-		err := p.findStart(ctx)
-		if err == nil && p.setup.isCached && !p.setup.isUnread {
-			// Builds up to 0.12.0 encode whole segments for their first reader, who is usually a connected client.
-			err = p.readTopic(ctx, func() {})
-		}
-		if err != nil {
+		if err := p.findStart(ctx); err != nil {
 			return err
 		}
 	}
