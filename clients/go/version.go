@@ -1,7 +1,7 @@
 package tidewire
 
 // Release returns the release of Tidewire that this client belongs to, such as "1.2.3".
-func Release() string { return "0.12.0" }
+func Release() string { return "0.13.0" }
 
 // Version is the release in which this constant was added.
 //

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.github.tidewire</groupId>
   <artifactId>tidewire</artifactId>
-  <version>0.12.0</version>
+  <version>0.13.0</version>
   <description>Live lists from Kafka topics for Android and the JVM.</description>
 
   <properties>

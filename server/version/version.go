@@ -11,7 +11,7 @@ const module = "github.com/tidewire/tidewire"
 
 // Number is the release that this source is. The clients and the chart have it too: TestVersionsAgree
 // names each place, and `make release` reads it from this line.
-const Number = "0.12.0"
+const Number = "0.13.0"
 
 // release is set by the linker in releases (-X …/version.release=v1.2.3).
 var release = ""

@@ -35,6 +35,6 @@ kotlin {
 }
 
 dependencies {
-    implementation("io.github.tidewire:tidewire:0.12.0")
+    implementation("io.github.tidewire:tidewire:0.13.0")
     implementation("org.jetbrains.kotlinx:kotlinx-coroutines-android:1.11.0")
 }

@@ -5,7 +5,7 @@ import Foundation
 /// Any thread may call it, and calls take effect in their order.
 public final class Tidewire: Sendable {
     /// The release of Tidewire that this client belongs to.
-    public static let version = "0.12.0"
+    public static let version = "0.13.0"
 
     private let reports = Listeners<TidewireError> { $0.mid != nil || $0.code == .storage || $0.code == .otherUser }
     private let lazyParts: LazyParts

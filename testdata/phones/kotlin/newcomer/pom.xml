@@ -19,7 +19,7 @@
     <dependency>
       <groupId>io.github.tidewire</groupId>
       <artifactId>tidewire</artifactId>
-      <version>0.12.0</version>
+      <version>0.13.0</version>
     </dependency>
   </dependencies>
   <build>
