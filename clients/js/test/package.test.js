@@ -136,8 +136,9 @@ test('installs into an empty project, of ES modules or CommonJS, with its types'
     const packed = JSON.parse(execFileSync('npm', ['pack', '--json', '--pack-destination', dir], { cwd: source, encoding: 'utf8' }));
     assert.equal(readFileSync(join(source, 'package.json'), 'utf8'), readFileSync(join(root, 'package.json'), 'utf8'));
     const { filename, files } = Array.isArray(packed) ? packed[0] : Object.values(packed)[0];
-    assert.ok(files.every(({ path }) => /^(dist\/(cjs\/)?[\w.-]+|README\.md|((react|tanstack-db)\/)?package\.json)$/.test(path)), JSON.stringify(files.map((f) => f.path)));
+    assert.ok(files.every(({ path }) => /^(dist\/(cjs\/)?[\w.-]+|README\.md|LICENSE|((react|tanstack-db)\/)?package\.json)$/.test(path)), JSON.stringify(files.map((f) => f.path)));
     assert.equal(installAndUse(dir, join(dir, filename)), '', 'npm install warns');
+    assert.equal(readFileSync(join(dir, 'node_modules/tidewire/LICENSE'), 'utf8'), readFileSync(join(root, '../../LICENSE'), 'utf8'));
   } finally {
     rmSync(dir, { recursive: true });
   }
