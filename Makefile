@@ -14,6 +14,8 @@ PACKAGES ?= 6
 real kafka: PACKAGES = 4
 race quickrace: PACKAGES = 3
 race quickrace: PARALLEL = 1
+# The race detector compiles everything again, which takes a sixth less time without information for debuggers.
+race quickrace: GOFLAGS += -gcflags=all=-dwarf=false
 # These build programs. Without information for debuggers, linking takes half the time.
 test e2e real kafka race quickrace benchtests oldkafkas blindfuzz: GOFLAGS += -ldflags=-w
 

@@ -139,7 +139,11 @@ install_for_real() {
   testdata/describe/install.sh
 }
 
+# shellcheck disable=SC2089,SC2090 # Go reads the quotes in GOFLAGS.
 install_for_stages() { # PHONE_CLIENTS
+  # Go's compiler and linker need less CPU if they collect garbage less often. Tests and nodes keep the default.
+  GOFLAGS="$(go env GOFLAGS) '-toolexec=env GOGC=400'"
+  export GOFLAGS
   install_packages
   go mod download & # It runs beside the next steps, which leave a processor idle.
   local modules_pid=$!

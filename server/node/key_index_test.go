@@ -74,10 +74,15 @@ func TestCatchingUpCostsWhatTheSubjectHas(t *testing.T) {
 			}
 			return string(body), fetched() - before
 		}
+		subjects := []string{"/" + topic + "/u7/0", "/" + topic + "/u7/*", "/mine/u7"}
+		wants, scans := make([]string, len(subjects)), make([]float64, len(subjects))
+		for i, subject := range subjects {
+			wants[i], scans[i] = read(scanner, subject)
+		}
 		check := func(node int, when string, isCheap bool) {
 			t.Helper()
-			for _, subject := range []string{"/" + topic + "/u7/0", "/" + topic + "/u7/*", "/mine/u7"} {
-				want, scanned := read(scanner, subject)
+			for i, subject := range subjects {
+				want, scanned := wants[i], scans[i]
 				got, bytes := read(node, subject)
 				if got != want || isCheap && bytes > scanned/10 || bytes == 0 {
 					t.Errorf("%s, %s: %.0f bytes instead of %.0f; got %.300s, want %.300s", when, subject, bytes, scanned, got, want)
