@@ -35,6 +35,7 @@ export async function run(it) {
   await sessionEnded(it, ben, first);
   await logOut(it, anna, first);
   await outOfDate(it, await it.page(context));
+  await forbiddenThread(it, await it.page(context), first);
   await oddRows(it, await it.page(await it.browser()), first);
 }
 
@@ -181,6 +182,7 @@ async function createdOffline(it, anna, ben, openAfterwards) {
   await eventually('the requests after the reload', () => ben.texts('.ticket .state'), ['queued', 'queued']);
   await ben.page.locator('.queue a').first().click();
   expect(await ben.texts('.unsent :is(b, .state)'), [title, 'queued'], 'the new ticket while another is open');
+  expect((await ben.texts('.unsent small'))[0].split(' · ')[1], 'not confirmed yet', 'what the queue claims of it');
   await it.shot(ben.page, 'helpdesk-unsent');
   await ben.page.locator('.unsent a').click();
   await eventually('the draft again', () => ben.texts('.ticket h2'), [title]);
@@ -243,9 +245,14 @@ async function moved(it, anna, ben, admin, ticket) {
 // Ben still has the ticket open. His client's own next attempt would outlast the test, because of the random backoff.
 async function movedBack(ben, admin, ticket) {
   const random = await ben.page.evaluateHandle(() => Math.random);
-  await ben.page.evaluate(() => { Math.random = () => 1e4; });
+  // A list's backoff falls as the random number rises, so only a negative number makes it long.
+  await ben.page.evaluate(() => { Math.random = () => -1e4; });
+  // He opens the ticket anew, so that both its lists are refused with that backoff.
+  await ben.page.evaluate(() => { location.hash = ''; });
+  await eventually('no open ticket', () => ben.texts('.empty'), ['Choose a ticket.']);
   const refusals = () => ben.received.split('"code":"forbidden"').length;
   const before = refusals();
+  await ben.page.evaluate((ticket) => { location.hash = ticket; }, ticket);
   await eventually('further refusals', () => refusals() >= before + 2, true);
   const row = admin.getByRole('listitem').filter({ hasText: `#${ticket} ` });
   await row.getByRole('button', { name: 'Move to billing' }).click();
@@ -470,6 +477,33 @@ async function outOfDate(it, page) {
   await Promise.all(sockets.map((socket) => socket.close()));
   await page.getByRole('button', { name: 'Show more' }).click();
   await page.getByRole('button', { name: 'Waiting for a connection…' }).waitFor();
+}
+
+// The page stops its quick retries if a thread stays forbidden although the queue lists its ticket.
+async function forbiddenThread(it, page, ticket) {
+  const thread = `/thread/${ticket}/`;
+  let requests = 0;
+  await page.routeWebSocket(/./, (socket) => {
+    const node = socket.connectToServer();
+    socket.onMessage((frame) => {
+      if (frame.includes(thread)) requests++;
+      node.send(frame.replaceAll(thread, '/thread/0/')); // No rule allows the thread of a ticket that does not exist.
+    });
+  });
+  // The retries come ten times as often as for a user, so that the test need not wait long for their end.
+  await page.addInitScript(() => {
+    const { setInterval } = window;
+    window.setInterval = (f, ms, ...args) => setInterval(f, ms === 1000 ? 100 : ms, ...args);
+  });
+  await page.goto(`${it.args.page}?as=chloe#${ticket}`);
+  await page.locator(`.queue a[href="#${ticket}"]`).waitFor();
+  await eventually('a retry of the forbidden thread', () => requests > 1, true);
+  await eventually('requests for the forbidden thread in two seconds', async () => {
+    const before = requests;
+    await page.waitForTimeout(2000);
+    return requests - before;
+  }, 0);
+  await page.close();
 }
 
 // Each field that the page shows is an object that has no text, and each value of presence is null.
