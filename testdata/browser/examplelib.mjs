@@ -33,6 +33,22 @@ export async function underFaults(network, check) {
   }
 }
 
+/**
+ * withLongWait lets the helpdesk's built worker wait for a minute, and keeps its length. After its usual three seconds
+ * it shows its copy, so a pause of the machine would hide the page that a scenario waits for.
+ * @type {(text: string) => string}
+ */
+export const withLongWait = (text) => (text.includes('worker of helpdesk') ? text.replace(/\b3e3\b/, '6e4') : text);
+
+/**
+ * passWithLongWait applies withLongWait to the pieces of a relay.
+ * @type {(piece: Buffer, client: import('node:net').Socket) => boolean}
+ */
+export function passWithLongWait(piece, client) {
+  client.write(withLongWait(piece.toString('latin1')), 'latin1');
+  return false;
+}
+
 /** setForeignCookies runs in a page, and sets cookies whose names end like those of the examples' backends. */
 export function setForeignCookies() {
   for (const name of ['_shop_session', 'last_login']) document.cookie = `${name}=another-app`;

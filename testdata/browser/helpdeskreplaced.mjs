@@ -2,6 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { engine, until } from './engines.mjs';
+import { passWithLongWait, withLongWait } from './examplelib.mjs';
 import { APPS_WITHOUT_STYLE, install, releaseWithoutStyle, underOtherApps, workersAndCaches } from './otherapps.mjs';
 import { relay } from './relay.mjs';
 
@@ -11,10 +12,11 @@ export async function run(it) {
   it.check(headers.get('cache-control') === 'no-cache', 'an HTTP cache may show the helpdesk in place of the next app');
 
   const browser = await engine(it);
-  const network = await relay(it, it.args.relay, new URL(it.args.page).host);
+  const network = await relay(it, it.args.relay, new URL(it.args.page).host, passWithLongWait);
   network.down();
   const worker = await (await fetch(new URL('/worker.js', it.args.page))).text();
-  await underOtherApps(browser, network, [...APPS_WITHOUT_STYLE, releaseWithoutStyle(worker)]);
+  it.check(withLongWait(worker) !== worker, "the worker's wait was not found in its script");
+  await underOtherApps(browser, network, [...APPS_WITHOUT_STYLE, releaseWithoutStyle(withLongWait(worker))]);
   await install(browser, network);
 
   const env = { ...process.env, PORT: it.args.relay, TIDEWIRE_AUTH_JWT_SECRET_FILE: it.args.secretFile };

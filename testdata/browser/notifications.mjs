@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { firefox, until } from './engines.mjs';
+import { passWithLongWait } from './examplelib.mjs';
 import { patiently } from './lib.mjs';
 import { pushService } from './pushservice.mjs';
 import { relay } from './relay.mjs';
@@ -184,7 +185,8 @@ class Browser {
   static async start(it, service) {
     const browser = new Browser();
     browser.ask = (await firefox(it, service.url)).ask;
-    browser.network = await relay(it, it.args.relay, new URL(it.args.page).host, () => !browser.isFrozen);
+    const pass = (piece, client) => !browser.isFrozen && passWithLongWait(piece, client);
+    browser.network = await relay(it, it.args.relay, new URL(it.args.page).host, pass);
     browser.url = browser.network.url;
     browser.window = (await browser.ask('browsingContext.getTree', { 'moz:scope': 'chrome' })).contexts[0].context;
     // Firefox draws the notifications itself, for 20 seconds each. WebDriver has turned the push connection off.
