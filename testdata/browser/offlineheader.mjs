@@ -10,6 +10,7 @@ export async function run(it) {
   await shows(it, page, ONLINE);
   await context.setOffline(true);
   await shows(it, page, { '#where.off': 'offline', '#orders-state': /^offline, as of/ });
+  await shows(it, page, { '#events': /the browser is offline/ }); // The demo may still run, so it gets no blame.
   await it.shot(page, 'page-offline');
   await context.setOffline(false);
   await shows(it, page, ONLINE);

@@ -17,7 +17,10 @@ export async function run(it) {
   await page.goto(it.args.page);
   await refused;
   const emptyChat = () => page.locator('#chat').evaluate((chat) => getComputedStyle(chat, '::before').content);
-  await page.waitForFunction(() => globalThis.tidewire?.list('/orders/anna/*').get().error);
+  // The list has its error only at times, so the card must be read at the same moment.
+  const duringError = await page.waitForFunction(() => globalThis.tidewire?.list('/orders/anna/*').get().error &&
+    document.getElementById('orders-state').textContent).then((text) => text.jsonValue());
+  it.check(duringError === 'waiting for the nodes…', `while their list has an error, the orders say ${duringError}`);
   await shows(it, page, { '#where': '2 nodes down', '#orders-state': 'waiting for the nodes…' });
   it.check(await emptyChat() === '"Waiting for the nodes…"', `the chat says ${await emptyChat()}`);
   await it.shot(page, 'page-new-window-waits');
