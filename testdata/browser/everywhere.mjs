@@ -64,6 +64,11 @@ async function myOrders(it, { goto, run, shot }, page) {
 
   await goto(page.url);
   await until('the login', () => run(() => !!document.querySelector('form') && !!navigator.serviceWorker.controller));
+  // The worker has not served this page from its copy. One that the browser has restarted thinks so of every page.
+  page.down();
+  const script = await run(() => fetch('/app.js', { cache: 'no-store' }).then(({ status }) => status, String));
+  it.check(script === 200, `a stored file for a page that the worker does not know: ${script}`);
+  await page.up();
   await run(setForeignCookies);
   await type(user);
   await click('form button');

@@ -47,6 +47,14 @@ const APPS = [
     keepsWorker: true,
     answer: (response, path) => (path === '/' ? send(response, PLAIN_PAGE) : redirect(response, '/')),
   },
+  {
+    name: 'an app that forbids its scripts',
+    keepsWorker: true,
+    answer(response, path) {
+      if (path === '/') send(response, `${PAGE_WITH_SCRIPTS}<title>another app</title>`);
+      else response.writeHead(403).end();
+    },
+  },
   { name: 'an app with its page at every path', answer: (response) => send(response, PLAIN_PAGE) },
   { name: 'an app whose script has the same name', answer: (response, path) => serveWithScripts(response, path, '/') },
   { name: 'an app at another path', answer: (response, path) => serveWithScripts(response, path, '/home') },
