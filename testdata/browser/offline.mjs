@@ -62,6 +62,8 @@ export async function run(it) {
     for (const r of roads) r.down();
     await context.setOffline(true);
     await it.until('the page to know that it is offline', page, () => !navigator.onLine);
+    // The second time, requests for the status fail first. The page must forget them although its timers stand still.
+    if (i === 2) await it.until('failed requests', page, () => /the browser is offline/.test(document.getElementById('events').textContent));
     // Stop the page's clock, so that no timer of the client can notice that the connection is dead.
     // pauseAt fails if its time has passed already. But then the clock has stopped all the same, so
     // the second call succeeds.

@@ -137,6 +137,11 @@ addEventListener('offline', () => {
   showOffline();
   client.networkChanged();
 });
+// Requests that have failed while the browser was offline say nothing about the demo.
+addEventListener('online', () => {
+  failures = 0;
+  showWhere();
+});
 client.on('moved', () => moves++);
 
 const counts = [];
