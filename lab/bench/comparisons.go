@@ -158,7 +158,10 @@ func (p panel) group(r *Report) (g barGroup, isBusy bool, _ error) {
 	// These runs are not in pairs, so each must beat all of the other server's.
 	a, b := third.spread, theirs.spread
 	unpaired := Spread{Min: a.Min / b.Max, Median: a.Median / b.Median, Max: a.Max / b.Min}
-	g.verdict = fmt.Sprintf("From its cache, Tidewire is %s. From Kafka it is %s.", verdict, standing(unpaired, f.Metric))
+	g.verdict = fmt.Sprintf("Tidewire is %s, from its cache and from Kafka.", verdict)
+	if other := standing(unpaired, f.Metric); other != verdict {
+		g.verdict = fmt.Sprintf("From its cache, Tidewire is %s. From Kafka it is %s.", verdict, other)
+	}
 	g.bars = []bar{theirs, ours, third}
 	return g, isBusy || fetched.Busy[ServerTidewire], nil
 }

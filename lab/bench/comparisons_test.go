@@ -70,6 +70,7 @@ func TestComparisonsSayWhoIsAhead(t *testing.T) {
 		{[]float64{20, 40, 30}, "reads.svg", "rows, ms Tidewire is behind Tidewire: 30 (20–40) PostgreSQL: 10"},
 		{[]float64{20, 40, 30}, "latency.svg", "p99, ms † Tidewire is behind"},
 		{[]float64{2, 4, 3}, "throughput.svg", "clients Tidewire is behind"},
+		{[]float64{2, 4, 3}, "throughput.svg", "memory Tidewire is behind, from its cache and from Kafka."},
 		{[]float64{2, 4, 3}, "links.svg", "Tidewire is ahead"},
 		{[]float64{9, 40, 30}, "links.svg", "Tidewire is not clearly different"},
 		{[]float64{12, 13, 13.2}, "links.svg", "Tidewire is not clearly different"},
