@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidewire/tidewire/internal/testutil/simnet"
@@ -38,6 +39,7 @@ func TestLoginClosesTheClusterPortOfASingleNode(t *testing.T) {
 				c.start(0)
 				c.start(1)
 				time.Sleep(10 * time.Second)
+				synctest.Wait() // A sleep alone does not order the node's write of its field voter before the read below.
 				if answers := c.nodes[1].node.voter.PeerAlive(self.ID); answers == tc.hasLogin {
 					t.Errorf("the cluster port answers a node without any secret: %v", answers)
 				}
