@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { device } from './device.mjs';
 import { engine, until } from './engines.mjs';
-import { DATE, setForeignCookies, underFaults } from './examplelib.mjs';
+import { DATE, passWithLongWait, setForeignCookies, underFaults } from './examplelib.mjs';
 import { underOtherApps } from './otherapps.mjs';
 import { relay } from './relay.mjs';
 
@@ -14,6 +14,14 @@ export async function run(it) {
   await cutEvents(it, browser);
   await streamOfTheDocs(it, browser);
   await device(it, browser);
+  await otherApps(it, browser);
+}
+
+// The other apps get an origin of their own, because the first one keeps the worker with the usual wait.
+async function otherApps(it, browser) {
+  const network = await relay(it, it.args.ports.otherApps, it.args.app, passWithLongWait);
+  const worker = await (await fetch(`${network.url}/worker.js`)).text();
+  it.check(worker.includes('WAIT_MS = 60e3'), "the worker's wait was not found in its script");
   network.down();
   await underOtherApps(browser, network);
 }

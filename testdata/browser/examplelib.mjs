@@ -34,11 +34,14 @@ export async function underFaults(network, check) {
 }
 
 /**
- * withLongWait lets the helpdesk's built worker wait for a minute, and keeps its length. After its usual three seconds
- * it shows its copy, so a pause of the machine would hide the page that a scenario waits for.
+ * withLongWait lets an example's worker, built or not, wait for a minute, and keeps its length. After its usual three
+ * seconds it shows its copy, so a pause of the machine would hide the page that a scenario waits for.
  * @type {(text: string) => string}
  */
-export const withLongWait = (text) => (text.includes('worker of helpdesk') ? text.replace(/\b3e3\b/, '6e4') : text);
+export function withLongWait(text) {
+  if (!/worker of (helpdesk|my-orders)/.test(text)) return text;
+  return text.replace(/\b3e3\b/, '6e4').replace(/\b3000\b/, '60e3');
+}
 
 /**
  * passWithLongWait applies withLongWait to the pieces of a relay.

@@ -55,7 +55,7 @@ func TestInEveryEngine(t *testing.T) {
 	for _, e := range engines(d.browser.path) {
 		t.Run(e.name, func(t *testing.T) {
 			needPrograms(t, e.needs)
-			ports, err := freeport.Take(8)
+			ports, err := freeport.Take(9)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,7 +67,7 @@ func TestInEveryEngine(t *testing.T) {
 			d.run(t, "everywhere", map[string]any{
 				"engine": e.name, "program": e.needs[0], "port": fmt.Sprint(ports[2]),
 				"app": fmt.Sprint("127.0.0.1:", ports[0]), "node": guarded, "shipping": shipping.URL, "open": open.Addr(), "device": device,
-				"ports": map[string]any{"node": ports[1], "page": ports[3], "docs": ports[4], "cuts": ports[5:]},
+				"ports": map[string]any{"node": ports[1], "page": ports[3], "docs": ports[4], "otherApps": ports[5], "cuts": ports[6:]},
 			})
 			notes.judge(t, device)
 			judgeOrders(t, brokers, e.name)
