@@ -57,7 +57,7 @@ func testJava(t *testing.T, r *aRegistry, kafka *kafkatest.Cluster, nodes []stri
 	for _, n := range nodes {
 		watchers = append(watchers, watch(t, []string{n}, orders, payments))
 	}
-	company(t, "write", r.url, kafka, orders, payments)
+	company(t, "write", r.prefetch(t, kafka), kafka, orders, payments)
 	wantSeen(t, watchers, orders, wantOrders)
 	wantSeen(t, watchers, payments, wantPayments)
 
