@@ -3,6 +3,7 @@ package fields
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -98,6 +99,12 @@ func TestListsSayWhatIsWrong(t *testing.T) {
 func compare(t *testing.T, l *List, value []byte) {
 	t.Helper()
 	got, ok := l.Cut(nil, value)
+	if slices.Contains(strings.Split(l.String(), "|"), "*") { // The model knows only lists that cut.
+		if !ok || !bytes.Equal(got, value) {
+			t.Fatalf("%s of %q: got %q, %v, want the whole value", l, value, got, ok)
+		}
+		return
+	}
 	want, isObject := fieldstest.Cut(l.String(), value)
 	if ok != isObject || ok && fieldstest.Normal(got) != want || len(got) > 3*len(value) {
 		t.Fatalf("%s of %s:\n got %s, %v\nwant %s, %v", l, value, got, ok, want, isObject)
@@ -131,6 +138,8 @@ func FuzzCut(f *testing.F) {
 		list := g.List()
 		f.Add(list, g.Value(list))
 	}
+	f.Add("*", []byte("0"))
+	f.Add("id|*", []byte(`{"id":1,"margin":2}`))
 	f.Fuzz(func(t *testing.T, text string, value []byte) {
 		l, err := ParseList(text)
 		if err != nil {
