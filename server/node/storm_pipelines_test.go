@@ -111,6 +111,12 @@ func (u *uploader) start() *tidewire.Client {
 	return client
 }
 
+func (u *uploader) hasSeenSkipped() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.sawSkipped
+}
+
 func (u *uploader) cut() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -129,7 +135,8 @@ func (u *uploader) run() {
 		pending[i], err = client.PublishAsync("/tracks/"+u.name, messages[i])
 		return err
 	}
-	for range race.Less(16, 6) {
+	// A few bursts may have no skipped publish by chance, so the app goes on until it has seen one.
+	for burst := 0; burst < race.Less(16, 6) || burst < 100 && !u.hasSeenSkipped(); burst++ {
 		for range 1 + u.rng.IntN(40) {
 			i, padding := len(messages), 0
 			if u.rng.IntN(25) == 0 {
