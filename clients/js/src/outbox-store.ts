@@ -118,7 +118,7 @@ export class OutboxStore {
   }
 
   /**
-   * Returns a new key that sorts after all waiting entries that the last scan saw. A page that is being left takes no
+   * Returns a new key that sorts after all waiting entries that this client knows. A page that is being left takes no
    * lock, which would keep it out of the back/forward cache. So any tab may take such an entry over at once.
    */
   _newKey(isPageLeft = false): string {
@@ -128,6 +128,11 @@ export class OutboxStore {
     this._ownKeys.add(key);
     if (!isPageLeft) this._ownLock ??= this._lock(this._id, {});
     return key;
+  }
+
+  /** Makes new keys sort after this one, also in the same millisecond or when the clock has been set back. */
+  private _orderAfter(key: string): void {
+    this._time = Math.max(this._time, parseInt(key) + 1 || 0);
   }
 
   /**
@@ -230,6 +235,7 @@ export class OutboxStore {
       return true;
     }
     if (this._ownKeys.has(key)) return true;
+    this._orderAfter(key); // A page that is left makes its keys without a scan.
     if (!this._isRead || !this._userStore._knows(stored.session)) return false;
     const pending = pendingOf(stored.entry, true);
     if (this._hasLock(key) || sender._waitsFor(pending.subject, key) || sender._dependsOn(pending.mid)) return false;
@@ -283,7 +289,7 @@ export class OutboxStore {
     const open = [...new Set([...under('out/'), ...under('wait/')])].sort();
     for (const key of this._results.keys()) if (!itemKeys.has(`out/${key}`) && !itemKeys.has(`wait/${key}`)) this._results.delete(key);
     for (const key of open) {
-      this._time = Math.max(this._time, parseInt(key) + 1 || 0); // The clock may have been set back.
+      this._orderAfter(key);
       if (itemKeys.has(`back/${key}`) && !this._ownKeys.has(key)) this._pendingDeletes.add(key);
     }
     const waiting = open

@@ -176,17 +176,24 @@ test('a publish in pagehide asks for no lock, which would keep the page out of t
   await eventually('empty', () => !keysOf(store, 'out').length);
 });
 
-test("a page that is left does not overtake another tab's publish", async (t) => {
-  const { node, store, open, k, leave } = await page(t);
-  const other = await open();
-  await other.pause();
-  other.publish('/t/a', 1).catch(() => {});
-  await eventually('listed', () => k.pending.length);
-  leave();
-  for (const subject of ['/t/a', '/t/b']) k.publish(subject, 2).catch(() => {});
-  await eventually('sent and stored', () => node.pubs.length && keysOf(store, 'out').length === 3);
-  assert.deepEqual(node.pubs.filter((op) => op.data === 2).map((op) => op.subject), ['/t/b']);
-});
+for (const [when, clockStepMs] of [['later', 1000], ['in the same millisecond', 0], ['after the clock was set back', -1000]]) {
+  test(`a page that is left does not overtake another tab's publish, ${when}`, async (t) => {
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+    // An acknowledgement would have the other tab delete that entry before the test has counted it.
+    const { node, store, open, k, leave } = await page(t, {}, { losesAnswers: true });
+    const other = await open();
+    await other.pause();
+    // The second key of a tab sorts after another tab's first one of the same millisecond.
+    for (const subject of ['/t/c', '/t/a']) other.publish(subject, 1).catch(() => {});
+    await eventually('listed', () => k.pending.length === 2);
+    t.mock.timers.setTime(Date.now() + clockStepMs);
+    leave();
+    for (const subject of ['/t/a', '/t/b']) k.publish(subject, 2).catch(() => {});
+    await eventually('sent and stored', () => node.pubs.length && keysOf(store, 'out').length === 4);
+    assert.deepEqual(node.pubs.filter((op) => op.data === 2).map((op) => op.subject), ['/t/b']);
+    assert.deepEqual(k.pending.filter((p) => p.subject === '/t/a').map((p) => p.value), [1, 2]);
+  });
+}
 
 test('a page that is left does not overtake a publish that was put off among those in flight', async (t) => {
   const { node, k, leave, comeBack } = await page(t, {}, { hasPipelining: true });
