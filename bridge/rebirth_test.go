@@ -335,10 +335,9 @@ func TestNewClusterKnowsThatKeysAreScattered(t *testing.T) {
 	k.Commit(n)
 	n.Depose()
 	n = reborn(t, k, 2)
-	n.WantNext(Orders0, 0)
-	if v, _ := n.Topic("orders"); !v.Scattered {
-		t.Error("the new cluster does not know that the keys are scattered")
-	}
+	// The commit of partition 0 does not have the growth, so the cluster may start that partition before it knows.
+	Eventually(t, func() bool { v, _ := n.Topic("orders"); return v.Scattered },
+		func() string { return "the new cluster does not know that the keys are scattered" })
 }
 
 // The topic grows while no cluster runs. The new one has not read the records since the last commit, so it must not assume that
