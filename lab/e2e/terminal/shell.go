@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// buildTime limits builds, which take minutes on a busy machine without caches.
-	buildTime = 8 * time.Minute
+	// buildTime only ends a build that hangs. A working one has taken over eight minutes on a busy machine.
+	buildTime = 15 * time.Minute
 	stopTime  = 90 * time.Second
 )
 
